@@ -555,7 +555,8 @@ class ContextPart(Record, frozen=True, kw_only=True):
     """An entry of a context. `label` is its speaker, or the path of a claim.
 
     `id` is null for a summary that quotes several memories. `key` identifies the entry for
-    `exclude`. `agent` and `node` name the author of another agent's memory.
+    `exclude`. `agent` and `node` name the author of another agent's memory, and `session` is the
+    key of a team's conversation.
     """
 
     section: str
@@ -568,6 +569,7 @@ class ContextPart(Record, frozen=True, kw_only=True):
     agent: str | None = None
     node: str | None = None
     conflicts_with: list[str] | None = None
+    session: str | None = None
 
 
 class ContradictionInfo(Record, frozen=True, kw_only=True):

@@ -86,8 +86,9 @@ class HitView:
         body, ending = text[:start], text[start:].strip()
         if not ending or is_one_passage(body):
             return best_passage(text, self._keywords).text
-        space = "\n" if body.endswith("\n") else " "
-        return f"{best_passage(body, self._keywords).text}{space}{ending}"
+        passage = best_passage(body, self._keywords).text
+        space = "\n" if body.endswith("\n") or passage.endswith("```") else " "
+        return f"{passage}{space}{ending}"
 
 
 def _ending_start(text: str) -> int:

@@ -46,9 +46,10 @@ class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
     degraded: tuple[str, ...] = ()
     """Says why `vector` is all zeros, if the embedder failed."""
     all_matches: bool = False
-    """This field and the next two are copied from `RecallQuery`."""
+    """This field and the next three are copied from `RecallQuery`."""
     hidden_turns: HiddenTurns | None = None
     is_for_chat: bool = False
+    keeps_weak: bool = False
     writes: int | None = None
     """`Database.writes` when the query arrived, if known. It need not see later commits."""
 

@@ -59,6 +59,8 @@ class RecallQuery(msgspec.Struct, frozen=True, eq=False):
     """Turns that cannot be hits on this node, because the caller's model already has them."""
     is_for_chat: bool = False
     """Whether the hits are for a chat's context, which also considers every turn by itself."""
+    keeps_weak: bool = False
+    """Whether matches below `min_score`, and rewordings, are hits too."""
 
     @property
     def as_of(self) -> datetime | None:
@@ -96,6 +98,7 @@ async def prepare(
         all_matches=query.all_matches,
         hidden_turns=query.hidden_turns,
         is_for_chat=query.is_for_chat,
+        keeps_weak=query.keeps_weak,
         writes=None if query.fast else context.db.writes,
     )
     if text and not query.fast:

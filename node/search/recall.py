@@ -221,6 +221,8 @@ async def _rank_and_order(
     """Rank the memories, and put the best in their final order. Rank deeper if many hits fold."""
 
     def ordered(found: SearchResult) -> FinalHits:
+        if prepared.keeps_weak:
+            return FinalHits(found.hits[:limit], has_room=False)
         fold = not prepared.all_matches and found.ranking is not None and found.ranking.may_fold
         if prepared.is_for_chat and all(_is_turn(hit.memory) for hit in found.hits):
             fold = False  # every turn is a candidate of the context, so none can crowd out another

@@ -121,8 +121,12 @@ async def fill(
     background: Background,
     recalls: Sequence[RecallResult],
     wanted: ContextRequest,
+    remote_turns: Sequence[Resident] = (),
 ) -> Filled:
-    """Build the context from the results of a prompt's recalls. A profile passes no results."""
+    """Build the context from the results of a prompt's recalls. A profile passes no results.
+
+    `remote_turns` are further turns of the hits' conversations, which only other nodes store.
+    """
     context = entries.context
     budget = wanted.max_tokens
     session = background.session
@@ -130,7 +134,7 @@ async def fill(
     constraints = [rule for found in recalls for rule in await _named_constraints(entries, found)]
 
     hits = [hit.memory for found in recalls for hit in found.hits]
-    given = [*(memory for memory, _ in background.claims), *hits]
+    given = [*(memory for memory, _ in background.claims), *hits, *remote_turns]
     given = [each for each in given if not context.residency.was_removed(each.id)]
     queries = [each.prepared for each in recalls if each.prepared]
     viewer = context.agents.viewer(entries.agent)

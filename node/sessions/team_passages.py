@@ -8,8 +8,9 @@ from heapq import heapify, heappop, heappush
 from typing import Final
 
 import numpy as np
+from numpy.typing import NDArray
 
-from node.sessions.candidates import Mask, Places
+from node.sessions.candidates import Mask, Places, places_in
 from node.sessions.entries import Entries
 from node.sessions.offers import MIN_COVERAGE_FOR_SECRETS, Offers
 from node.sessions.packing import Packing
@@ -17,14 +18,17 @@ from node.sessions.secret_texts import has_secret
 from node.sessions.small_talk import is_pleasantry, is_trace
 from node.sessions.team_turns import BEST_CONVERSATIONS, LAST_TURNS, Team
 from node.sessions.values import NOVELTY_WEIGHT, TurnSignals, passage_values
-from storage.model import Resident
+from storage.model import NO_DETAILS, AgentId, Resident
 from storage.text.passage_pool import PassagePool
 from storage.text.passages import best_parts, keywords_of, quote_parts
 from storage.text.quotes import MAX_ANSWER_CHARS, closing_question, is_short
 from storage.text.sentences import Span
+from storage.text.standing import is_own_words
 
 MAX_MISFITS: Final = 12
 """When this many passages have not fitted, the rest of the room is not worth filling."""
+BEFORE_OUTCOME: Final = 2
+"""After this many passages comes the end of the best conversation, however many others match."""
 TASK_BYTES: Final = 250
 """How much of its first turn comes with a conversation, to tell which task its results are for."""
 
@@ -57,7 +61,10 @@ class TeamPassages:
         """A heap of the passages, by the value that each had when it was last valued."""
         heapify(self._waiting)
         self._quoted: dict[int, list[Span]] = defaultdict(list)
-        self._fingerprints: set[int] = set()
+        self._chosen: dict[int, int] = {}
+        """The fingerprint of each passage that was added."""
+        self._outcome = self._best_of_last_turn(first_values)
+        """The passage with which the best conversation ends, until it is added."""
         self.tokens = 0
         """What the chosen passages take."""
 
@@ -75,21 +82,34 @@ class TeamPassages:
                 if self._offers.model_has(turn):
                     continue
                 previous = turns.get(place - 1)
-                is_reply = previous is not None and previous.agent_id != turn.agent_id
-                if place == 0 and number < BEST_CONVERSATIONS:
+                is_reply = previous is not None and _speaker(previous) != _speaker(turn)
+                if place == 0 and number < BEST_CONVERSATIONS and not conversation.is_chat:
                     self._openings[number] = len(self._turns)
                 self._turns.append(turn)
+                replied_share = self._share_of(previous) if is_reply else 0.0
                 self._previous.append(previous)
                 self._conversations.append(number)
                 signals.append(
                     TurnSignals(
                         conversation=conversation.score,
-                        recalled=max(self._share_of(turn), is_reply * self._share_of(previous)),
+                        recalled=self._share_of(turn),
+                        replies_to=replied_share,
                         is_last=place >= size - LAST_TURNS,
                         place=place / max(size - 1, 1),
+                        is_in_chat=conversation.is_chat,
+                        is_users=is_own_words(turn.details or NO_DETAILS),
                     )
                 )
         return signals
+
+    def _best_of_last_turn(self, values: NDArray[np.float64]) -> int | None:
+        """The most valuable passage of the best conversation's last turn that is no small talk."""
+        if self._team.conversations[0].is_chat:
+            return None
+        numbers = reversed(range(self._conversations.count(0)))
+        last = next((x for x in numbers if not is_pleasantry(self._turns[x].content)), None)
+        passages = places_in(self._pool.texts == last)
+        return int(passages[values[passages].argmax()]) if len(passages) else None
 
     def _share_of(self, turn: Resident | None) -> float:
         hit = None if turn is None else self._team.hits.get(turn.id)
@@ -105,6 +125,10 @@ class TeamPassages:
         waiting = self._waiting
         misfits: list[tuple[float, int]] = []
         while waiting and len(misfits) < MAX_MISFITS:
+            if self._outcome is not None and len(self._chosen) >= BEFORE_OUTCOME:
+                outcome, self._outcome = self._outcome, None
+                if self._is_worth_showing(outcome):
+                    self._add(outcome, limit)
             _, at = heappop(waiting)
             value = self._values.item(at) + NOVELTY_WEIGHT * pool.novelty(at)
             if waiting and value < -waiting[0][0]:
@@ -119,7 +143,8 @@ class TeamPassages:
     def _is_worth_showing(self, at: int) -> bool:
         span = self._pool.span(at)
         is_long = span.end - span.start > MAX_ANSWER_CHARS
-        if is_long and self._pool.fingerprints.item(at) in self._fingerprints:
+        is_repetition = is_long and self._pool.fingerprints.item(at) in self._chosen.values()
+        if is_repetition or at in self._chosen:
             return False
         return self._may_quote(self._pool.texts.item(at), span)
 
@@ -151,7 +176,7 @@ class TeamPassages:
         number = pool.texts.item(at)
         if not self._quote(number, [pool.span(at)], limit):
             return False
-        self._fingerprints.add(pool.fingerprints.item(at))
+        self._chosen[at] = pool.fingerprints.item(at)
         pool.learn(at)
         opening = self._openings.pop(self._conversations[number], number)
         if opening != number:
@@ -173,6 +198,10 @@ class TeamPassages:
         self.tokens += room - packing.tokens_left(limit)
         self._quoted[number] = parts
         return True
+
+
+def _speaker(turn: Resident) -> tuple[AgentId, str | None]:
+    return turn.agent_id, (turn.details or NO_DETAILS).who
 
 
 def _question(turn: Resident | None) -> str | None:

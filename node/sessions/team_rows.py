@@ -59,7 +59,8 @@ def find_team(
     keys = wanted.keys
     has_general = any(key.user_id is None for key in keys)
     places = scope.with_traits(row_table.SPOKEN, in_shared_parts=has_general)
-    places = np.union1d(places, given) if not has_general else places
+    if not has_general:  # the hits of other nodes are in no user's own part
+        places = np.union1d(places, given)
     authors = column_at(scope, "authors", places)
     is_own = AGENT.one_of([viewer.agent_id]).among(authors)
     if is_own.all():
@@ -72,7 +73,7 @@ def find_team(
         is_turn &= applies_in(repository, unassigned=wanted.with_unassigned).among(authors)
     labels = labels_of(rows)
     is_wanted, _ = find_labels(labels, np.unique(np.array([*map(label_of, keys)], np.uint64)))
-    columns = _turn_columns(scope, places[is_turn & is_wanted], wanted, given, words)
+    columns = _turn_columns(scope, np.sort(places[is_turn & is_wanted]), wanted, given, words)
     chosen, best_score = choose_turns(columns, wanted, viewer.agent_id, now_ms)
     if not chosen:
         return None

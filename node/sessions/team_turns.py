@@ -21,6 +21,7 @@ from node.sessions.packing import Conversation
 from storage.conversations import LONGEST_SILENCE_MS, TURN, ConversationKey, conversation_key
 from storage.filter_columns import AGENT, HAS_USER, IS_GLOBAL, SEQUENCE, SOURCE_TYPE
 from storage.model import NO_DETAILS, AgentId, MemoryId, Resident
+from storage.row_table import OWN_WORDS
 from storage.text.traits import LENGTH
 
 Rows: TypeAlias = Mapping[str, NDArray[Any]]
@@ -35,6 +36,8 @@ HIT_DECAY: Final = 0.5
 """The hits of a conversation count 1, 1/2, 1/4 and so on, so that a long one cannot win by size."""
 LAST_TURNS: Final = 2
 """The turns that end a conversation, and usually have its outcome."""
+MIN_SHARE_OF_PERSON: Final = 1 / 4
+"""In a chat, the person has at least this share of the turns."""
 MAX_TURNS: Final = 60
 MAX_CHARS: Final = 25_000
 """The most that is read of a conversation besides its hits."""
@@ -85,6 +88,8 @@ class TeamConversation(NamedTuple):
     name: Conversation
     score: float
     """By the best conversation's."""
+    is_chat: bool
+    """Whether it is one agent's talk with a person, and not the work on a task."""
     size: int
     """The number of all its visible turns."""
     places: Sequence[int]
@@ -157,6 +162,7 @@ class _Found(NamedTuple):
 
     score: float
     key: ConversationKey
+    is_chat: bool
     order: Places
     """The indexes of its turns in the columns, by time."""
     hits: Mapping[int, TurnHit]
@@ -185,7 +191,9 @@ def choose_turns(
         ascending = sorted(places)
         turns = columns.memories(each.order[ascending])
         score = each.score / found[0].score
-        chosen.append(TeamConversation(name, score, len(each.order), ascending, turns))
+        chosen.append(
+            TeamConversation(name, score, each.is_chat, len(each.order), ascending, turns)
+        )
     return chosen, found[0].score if found else 0.0
 
 
@@ -228,8 +236,16 @@ def _conversations(
         # A user's chat with one agent is that user's history, whichever agent reads it.
         alone = AGENT.packed(reader) if key.user_id is None else agents[turns][0]
         if scores[number] and (agents[turns] != alone).any():
-            found.append(_Found(scores[number], key, order[turns], hits[number]))
+            is_chat = _is_chat(agents[turns], rows["traits"][order[turns]])
+            found.append(_Found(scores[number], key, is_chat, order[turns], hits[number]))
     return sorted(found, key=lambda each: (-each.score, each.key != wanted.current))
+
+
+def _is_chat(agents: Labels, traits: Labels) -> bool:
+    """Whether one agent has all turns, and a person keeps speaking, not only to set a task."""
+    of_person = np.count_nonzero(traits & OWN_WORDS)
+    is_dialogue = of_person > 1 and of_person >= MIN_SHARE_OF_PERSON * len(traits)
+    return bool(is_dialogue and (agents == agents[0]).all())
 
 
 def _hits_within_limit(columns: TurnColumns, wanted: TeamRequest, lengths: Places) -> set[MemoryId]:

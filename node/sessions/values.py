@@ -61,13 +61,16 @@ ZEROS_IN_MEAN: Final = 10
 """The mean of a few vectors says little, so this many zero vectors are averaged in."""
 
 # The weights for a team's passages.
-MATCH_WEIGHT: Final = 1.1
+MATCH_WEIGHT: Final = 1.5
 """The weight of a passage's BM25 score, divided by the best one."""
 CONVERSATION_WEIGHT: Final = 1.0
 TURN_WEIGHT: Final = 0.5
 LAST_TURNS_BONUS: Final = 0.6
 PLACE_WEIGHT: Final = 0.6
 """Later turns build on the earlier ones, and correct them."""
+CHAT_TURN_WEIGHT: Final = 3.0
+CHAT_USER_BONUS: Final = 1.0
+"""In a colleague's chat with a person, these two take the place of the four weights above."""
 NOVELTY_WEIGHT: Final = 1.5
 """The weight of the share of its words that neither the prompt nor the chosen passages have. A
 restated task has none, however well it matches."""
@@ -184,11 +187,14 @@ class TurnSignals(NamedTuple):
     conversation: float
     """The score of its conversation, by the best one's."""
     recalled: float
-    """Its score in a recall, by the best one. A colleague's reply to a hit, which may object to
-    it in other words, has at least that hit's score."""
+    """Its score in a recall, by the best one."""
+    replies_to: float
+    """The same for the turn before it, if that is another speaker's."""
     is_last: bool
     place: float
     """From the start of the conversation to its end."""
+    is_in_chat: bool
+    is_users: bool
 
 
 def passage_values(
@@ -198,21 +204,21 @@ def passage_values(
 
     A passage that `is_repeated` occurs in another conversation too.
     """
-    of_turns = np.array(
-        [
-            CONVERSATION_WEIGHT * each.conversation**2
-            + TURN_WEIGHT * each.recalled
-            + LAST_TURNS_BONUS * each.is_last
-            + PLACE_WEIGHT * each.place
-            for each in turns
-        ]
-    )
+    of_turns = np.array([*map(_turn_value, turns)])
     matches = pool.matches()
     values: NDArray[np.float64] = MATCH_WEIGHT * matches / (matches.max(initial=0.0) or 1.0)
     values += of_turns[pool.texts]
     values -= TOKEN_PENALTY * np.log(np.maximum(pool.tokens, MIN_COUNTED_TOKENS))
     values -= REPETITION_PENALTY * is_repeated
     return values
+
+
+def _turn_value(turn: TurnSignals) -> float:
+    if turn.is_in_chat:  # a chat has many subjects, and its end is no outcome
+        return CHAT_TURN_WEIGHT * turn.recalled + CHAT_USER_BONUS * turn.is_users
+    recalled = max(turn.recalled, turn.replies_to)  # an objection often has other words
+    value = CONVERSATION_WEIGHT * turn.conversation**2 + TURN_WEIGHT * recalled
+    return value + LAST_TURNS_BONUS * turn.is_last + PLACE_WEIGHT * turn.place
 
 
 def _names_speaker_or_past(question: Question, now: datetime) -> bool:

@@ -20,6 +20,8 @@ LETTER_COUNT = cython.declare(cython.Py_ssize_t, 0x10000)
 # Marks the letters of scripts without spaces, in which each pair of letters counts as a word.
 UNSPACED_LETTER = 1 << 31
 UNSPACED = cython.declare(uint32_t, UNSPACED_LETTER)
+# Without this, a line from a template would be wholly new for the one number that differs.
+LEAST_RARITY = cython.declare(cython.double, 1)
 FIRST_SLOTS = cython.declare(cython.size_t, 1 << 12)
 # A word costs about one token for this many letters. Each digit and each mark costs a token.
 LETTERS_PER_TOKEN = cython.declare(cython.int, 6)
@@ -45,10 +47,27 @@ def _hashed(before: uint64_t, value: uint64_t) -> uint64_t:
     return (before ^ value) * HASH_FACTOR
 
 
+@cython.cfunc
+@cython.exceptval(-1)
+def _has_long_word(text: str) -> cython.bint:
+    """Whether MIN_ENCODED_CHARS characters in a row lack a space. It skips most of a usual text."""
+    start: cython.Py_ssize_t = 0
+    while start + MIN_ENCODED_CHARS <= len(text):
+        at: cython.Py_ssize_t = start + MIN_ENCODED_CHARS
+        while at > start and text[at - 1] != " ":
+            at -= 1
+        if at == start:
+            return True
+        start = at
+    return False
+
+
 def readable_parts(text: str):
     """The (start, end) of each part of a text that is not encoded data, such as an image."""
-    parts = []
     length: cython.Py_ssize_t = len(text)
+    if length and not _has_long_word(text):
+        return [(0, length)]
+    parts = []
     part_start: cython.Py_ssize_t = 0
     start: cython.Py_ssize_t = 0  # of the stretch of base64's characters
     line_start: cython.Py_ssize_t = 0
@@ -99,6 +118,9 @@ def _passage_end(
     """The last of the best breaks in the second half of the longest passage from `start`."""
     end: cython.Py_ssize_t = start
     size: cython.Py_ssize_t = 0
+    if text.isascii():
+        end = min(start + most_bytes, stop)
+        size = end - start
     while end < stop:
         code: uint32_t = ord(text[end])
         size += 1 + (code > 0x7F) + (code > 0x7FF) + (code > 0xFFFF)
@@ -177,7 +199,7 @@ class Passages:
         count: cython.double = self._starts.size()
         spread: cython.int
         for spread in self._spreads:
-            self._rarities.push_back(log(1 + (count - spread + 0.5) / (spread + 0.5)))
+            self._rarities.push_back(LEAST_RARITY + log((count + 1) / (spread + 0.5)))
         self._is_known.resize(self._spreads.size())
 
     @cython.cfunc

@@ -20,7 +20,7 @@ from tests.guards.quiet_node import SlowClock, dsn_of, quiet_node
 pytestmark = pytest.mark.postgres
 
 TEAM = yaml.safe_load(Path(__file__).with_name("runs.yaml").read_bytes())
-FLOORS = {"repeated tasks": 0.99, "outcomes": 0.8, "objections": 0.8, "buried facts": 0.8}
+FLOORS = {"repeated tasks": 0.99, "outcomes": 0.99, "objections": 0.99, "buried facts": 0.99}
 """The share of the questions whose context has the text that they need, for each kind."""
 CONTEXT_TOKENS = 500
 """Less than any one run takes, so that the context has to choose."""

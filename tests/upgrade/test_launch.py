@@ -274,6 +274,22 @@ def test_a_node_has_the_turns_of_all_agents_of_a_run(alone: Member, user: str | 
     assert told == [*launch.RUN_TURNS[user]]
 
 
+@pytest.mark.parametrize("user", launch.RUN_TURNS)
+def test_a_run_is_read_as_one_conversation(alone: Member, user: str | None) -> None:
+    asked = {"agent_id": AGENTS[alone.node.name][-1]}  # it has no private turns
+    asked |= {} if user is None else {"user_id": user, "include_general": False}
+    said = run_texts(user)
+    listed = alone.http.get("/api/memories", sequence=launch.RUN, type="turn", **asked)["memories"]
+    assert [each["content"] for each in listed] == said
+
+    found = alone.http.post("/api/memory/recall", query=said[1], limit=1, around=1, **asked)
+    assert [each["content"] for each in found["results"][0]["around"]] == [said[0], said[2]]
+
+    text = alone.http.post("/api/context", query=said[0], max_tokens=2_000, **asked)["text"]
+    lines = text.partition(f'conversation "{launch.RUN}":\n')[2].splitlines()
+    assert [line.partition(": ")[2] for line in lines[: len(said)]] == said
+
+
 def test_an_agent_continues_its_part_of_a_run(mesh: dict[str, Member]) -> None:
     a, b = mesh.values()
     for user, turns in launch.RUN_TURNS.items():

@@ -90,6 +90,8 @@ async def recall_mesh(
     if by_default and _is_complete_enough(result.mesh):
         degraded = tuple(each for each in result.degraded if each != MESH_PARTIAL)
         result = replace(result, degraded=degraded)
+    if query.keeps_weak:
+        return replace(result, hits=result.hits[:limit])
     return await reranked(context, prepared.question, result, limit)
 
 
@@ -279,7 +281,9 @@ def _merged_result(
         ranking.hit(each, _home_of(context, each[1].memory))
         for each in ranking.scored[: ranking.depth(query.limit)]
     ]
-    good = final_hits(hits, ranking.question, context.settings, query.limit).hits
+    good = hits[: query.limit]
+    if not query.keeps_weak:
+        good = final_hits(hits, ranking.question, context.settings, query.limit).hits
     return replace(local, hits=tuple(good), weak=not good, mesh=answer)
 
 

@@ -12,6 +12,7 @@ from node.search.mesh.filter_pairs import read_filters, read_user
 from node.search.prepared_query import PreparedQuery
 from node.search.query import read_question
 from node.search.recall import search_only
+from storage.conversations import TURN
 from storage.errors import InvalidInput
 from storage.model import EPOCH, MemoryId, ProjectId, ReadPolicy, Viewer
 from storage.text.question import Question
@@ -48,14 +49,17 @@ async def search_shared(context: SearchContext, asked: Ask) -> dict[MemoryId, tu
         if not np.isfinite(length) or not length:
             raise InvalidInput("the vector is zero or not finite")
         vector /= length
-    users, filters = read_user(asked.filters)
+    users, pairs = read_user(asked.filters)
+    filters = read_filters(pairs)
     prepared = PreparedQuery(
         vector,
         asked.limit,
         member_of(asked.project, users),
-        read_filters(filters),
+        filters,
         superseded=False,
         question=Question(words=asked.words),
+        # The peer may want the whole conversation. Otherwise it drops the weak hits itself.
+        keeps_weak=filters.sequence is not None and filters.source_type == TURN,
     )
     if isinstance(asked, AskInWords):
         zone = timezone(timedelta(seconds=asked.utc_offset_s))

@@ -152,6 +152,8 @@ def _repeated_questions(
     asking = {at for at, hit in enumerate(hits) if is_stored_question(hit)}
     replies = {_turn_at(hits[at], 1) for at in asking} - {None}
     for at, hit in enumerate(hits):
+        if hit.score <= MIN_CORRECTION_SCORE + SCORE_STEP:
+            break  # behind this hit, the repetitions would drop out of the answer
         if at in asking or at in outdated:
             continue
         if _word_share(hit, words) >= ANSWER_SHARE or _turn_at(hit, 0) in replies:

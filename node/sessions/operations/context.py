@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Final
@@ -31,6 +32,8 @@ from node.api.route import MAX_IMPORT, Route
 from node.process.roles import Role
 from node.search import recall as local
 from node.search.degraded import CATCHING_UP, NOT_IN_STEP, WENT_BACK
+from node.search.hits import RecallHit
+from node.search.mesh.conversation import recall_conversation
 from node.search.operations.recall import (
     HitFilters,
     RecallInput,
@@ -57,8 +60,10 @@ from node.sessions.packing import HEADINGS, Entry, Section
 from node.sessions.profile import Kind, exchanges_of, read_claims
 from node.sessions.small_talk import is_pleasantry
 from node.sessions.store import session_key
+from node.sessions.team_turns import combined_score
 from node.sessions.tokens import tokenizer
 from node.validation import field_error
+from storage.conversations import TURN, ConversationKey, conversation_key
 from storage.filters import Filters
 from storage.model import AgentProfile, Resident, id_text, iso_time
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
@@ -146,7 +151,8 @@ class ContextPart(Result):
     """An entry of a context. `label` is its speaker, or the path of a claim.
 
     `id` is null for a summary that quotes several memories. `key` identifies the entry for
-    `exclude`. `agent` and `node` name the author of another agent's memory.
+    `exclude`. `agent` and `node` name the author of another agent's memory, and `session` is the
+    key of a team's conversation.
     """
 
     section: str
@@ -159,6 +165,7 @@ class ContextPart(Result):
     agent: Omittable[str] = UNSET
     node: Omittable[str] = UNSET
     conflicts_with: Omittable[list[str]] = UNSET  # as for a hit
+    session: Omittable[str] = UNSET
 
 
 class PromptContext(Result):
@@ -270,14 +277,16 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
     if is_for_assistant:
         recalls += await _recall_without_own_turns(call, query, found, hidden)
     recalls += await _recall_with_last_turns(call, query, background.last_turns)
+    of_conversation = await _recall_best_conversation(call, recall_input, query, found)
+    remote = [hit.memory for each in of_conversation for hit in each.hits if hit.tier == "mesh"]
 
-    filled = await fill(entries, background, recalls, wanted)
+    filled = await fill(entries, background, recalls, wanted, remote)
     packing = filled.packing
     if session is not None and may_write:
         services.sessions.record(log_record(session, packing, found, search.now()))
 
     parts = [_part(entries, each) for each in packing.entries]
-    degraded = [name for each in recalls for name in each.degraded]
+    degraded = [name for each in (*recalls, *of_conversation) for name in each.degraded]
     degraded += filled.degraded
     if any(each.memory and search.is_unconfirmed(each.memory) for each in packing.entries):
         degraded.append(CATCHING_UP)
@@ -362,6 +371,7 @@ def _part(entries: Entries, entry: Entry) -> ContextPart:
         (other and agents.display_name(other)) or UNSET,
         (other and agents.node_name(other)) or UNSET,
         [*map(id_text, entry.conflicts_with)] or UNSET,
+        UNSET if entry.conversation is None else entry.conversation.session,
     )
 
 
@@ -421,6 +431,27 @@ async def _recall_for_prompt(
     walk = walk_from(query.agent, "", (), recall_input.folder)
     await walk.run(search)
     return RecallResult((), walk=tuple(walk.claims))
+
+
+async def _recall_best_conversation(
+    call: Call, recall_input: RecallInput, query: RecallQuery, found: RecallResult
+) -> list[RecallResult]:
+    """The turns of the best conversation among the hits, if this node may lack some."""
+    if found.mesh is None or query.filters.source_type not in (None, TURN):
+        return []
+    by_key: dict[ConversationKey, list[RecallHit]] = defaultdict(list)
+    for hit in found.hits:
+        if key := conversation_key(hit.memory):
+            by_key[key].append(hit)
+    best = max(by_key, key=lambda key: combined_score(x.score for x in by_key[key]), default=None)
+    # The user's id leaves this node only if the caller has asked for the mesh.
+    if best is None or (best.user_id is not None and recall_input.reach != "mesh"):
+        return []
+    services = call.services
+    is_whole_here = not services.search.lacks_copies(best.project_id)
+    if is_whole_here and all(hit.tier != "mesh" for hit in by_key[best]):
+        return []
+    return await recall_conversation(services.search, services.mesh, query, best)
 
 
 async def _recall_without_general(

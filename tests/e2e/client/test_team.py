@@ -31,6 +31,33 @@ def known(agent, word):
     return {hit.content for hit in agent.recall(word).hits if word in hit.content}
 
 
+@pytest.mark.parametrize("keeps_all", [True, False], ids=["copies", "no copies"])
+def test_a_run_on_two_nodes_is_one_conversation(folder, keeps_all):
+    task = "Which operator runs the earliest ferry to Skye on Sundays?"
+    result = "Northline does, at 06:40 according to its own document."
+    with mnemesh.open(folder / "here") as here, mnemesh.open(folder / "there") as there:
+        if not keeps_all:
+            for name, node in (("here", here), ("there", there)):
+                file = folder / name / "agent.yaml"
+                text = re.sub(r"(keep_all|min_copies): \d+", r"\1: 0", file.read_text("utf-8"))
+                file.write_text(text, "utf-8")
+                assert node.api.reload().status == "applied"
+        launch = here.project("launch")
+        joined = there.join(launch.invite(listen=f"127.0.0.1:{free_port()}"), name="laptop")
+        lead, newcomer = launch.agent("lead"), launch.agent("newcomer")
+        checker = joined.agent("checker")
+        steps = [(checker, f"Step {n}: comparing each Sunday ferry to Skye.") for n in range(60)]
+        turns = [(lead, task), *steps, (lead, "Anything yet?"), (checker, result)]
+        for agent, text in turns:
+            agent.append_turns("ferry", [{"role": "assistant", "content": text}], only_new=True)
+
+        ending = f"- agent lead: Anything yet?\n- agent checker on laptop: {result}"
+        wait_until(lambda: ending in newcomer.context(task, 300).text, ARRIVAL_S, "the result")
+        stored = newcomer.list(filters={"sequence": "ferry"}, limit=100).memories
+        expected = [text for agent, text in turns if keeps_all or agent is lead]
+        assert [each.content for each in stored] == expected
+
+
 def test_a_team_shares_corrects_retires_and_erases_and_its_program_runs_again(folder):
     listen = f"127.0.0.1:{free_port()}"
     with mnemesh.open(folder / "here") as here, mnemesh.open(folder / "there") as there:

@@ -473,7 +473,7 @@ class Client(ItemCalls, SessionCalls):
         `deadline_ms`: 1 to 60000; returns the hits found by then, and `Answer.degraded` names the
         missing searches. `reach`: `local`; `mesh` also asks the project's other nodes, which
         `Answer.mesh` names; `auto` does so when local hits score low; None uses the node's setting.
-        `around`: 0 to 3 positions before and after each hit in its sequence, for `Answer.around`.
+        `around`: 0 to 3 memories on each side of a hit in its sequence or run, for `Answer.around`.
         `as_of`: answer from what was true then. `now`: the moment from which "yesterday" counts,
         in its time zone, or the name of a zone. `explain`: fill `Answer.signals`.
         `user_id`, `include_general`: see `for_user`. `all_users`: search the memories of every
@@ -524,7 +524,7 @@ class Client(ItemCalls, SessionCalls):
         include_general: bool = True,
         all_users: bool = False,
     ) -> ListedPage:
-        """Memories that the agent may read, newest first; those of a `sequence` in its order.
+        """Memories that the agent may read, newest first; a `sequence` or a team's run in order.
 
         `filters`: as for `recall`. `limit`: 1 to 200. `cursor`: from the previous page.
         """

@@ -57,6 +57,7 @@ class SessionCalls(ABC):
         filters: FiltersLike | None = None,
         as_of: Moment | None = None,
         exclude: Iterable[str] = (),
+        with_ids: bool = False,
     ) -> types.PromptContext:
         """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
 
@@ -65,6 +66,7 @@ class SessionCalls(ABC):
         left out, for a prompt that contains them anyway; the profile still quotes them.
         `sections`: only these parts.
         `exclude`: the `key` of each part that the model still has from an earlier context.
+        `with_ids`: each entry of the text begins with its memory's id, for corrections.
         `reach`, `now`, `include_general`, `filters` and `as_of` are as for `recall`.
         """
         return await self.api.context(
@@ -80,6 +82,7 @@ class SessionCalls(ABC):
             filters=as_filters(filters),
             as_of=_as_of(as_of),
             exclude=[*as_tuple(exclude, "exclude")] or None,
+            with_ids=with_ids or None,
         )
 
     async def profile(

@@ -252,7 +252,7 @@ class BlockingCalls(ABC):
         `deadline_ms`: 1 to 60000; returns the hits found by then, and `Answer.degraded` names the
         missing searches. `reach`: `local`; `mesh` also asks the project's other nodes, which
         `Answer.mesh` names; `auto` does so when local hits score low; None uses the node's setting.
-        `around`: 0 to 3 positions before and after each hit in its sequence, for `Answer.around`.
+        `around`: 0 to 3 memories on each side of a hit in its sequence or run, for `Answer.around`.
         `as_of`: answer from what was true then. `now`: the moment from which "yesterday" counts,
         in its time zone, or the name of a zone. `explain`: fill `Answer.signals`.
         `user_id`, `include_general`: see `for_user`. `all_users`: search the memories of every
@@ -302,7 +302,7 @@ class BlockingCalls(ABC):
         all_users: bool = False,
         **unknown: Never,
     ) -> ListedPage:
-        """Memories that the agent may read, newest first; those of a `sequence` in its order.
+        """Memories that the agent may read, newest first; a `sequence` or a team's run in order.
 
         `filters`: as for `recall`. `limit`: 1 to 200. `cursor`: from the previous page.
         """
@@ -608,6 +608,7 @@ class BlockingCalls(ABC):
         filters: FiltersLike | None = None,
         as_of: Moment | None = None,
         exclude: Iterable[str] = (),
+        with_ids: bool = False,
         **unknown: Never,
     ) -> types.PromptContext:
         """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
@@ -617,6 +618,7 @@ class BlockingCalls(ABC):
         left out, for a prompt that contains them anyway; the profile still quotes them.
         `sections`: only these parts.
         `exclude`: the `key` of each part that the model still has from an earlier context.
+        `with_ids`: each entry of the text begins with its memory's id, for corrections.
         `reach`, `now`, `include_general`, `filters` and `as_of` are as for `recall`.
         """
         return self._call(
@@ -633,6 +635,7 @@ class BlockingCalls(ABC):
                 filters=filters,
                 as_of=as_of,
                 exclude=exclude,
+                with_ids=with_ids,
                 **unknown,
             )
         )

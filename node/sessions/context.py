@@ -138,15 +138,13 @@ async def fill(
     given = [each for each in given if not context.residency.was_removed(each.id)]
     queries = [each.prepared for each in recalls if each.prepared]
     viewer = context.agents.viewer(entries.agent)
-    floor = context.settings.relevance_floor
     team_request = _team_request(entries, recalls, wanted, hidden) if queries else None
     reader = CandidateReader(context, viewer, wanted.filters, queries, given, team_request)
     candidates = await reader.read_columns()
     team = await reader.read_team()
-    if team is not None:
-        _note_places(entries, team)
     is_young = session is not None and session.next_position <= EARLY_TURNS
     is_early = is_young or background.has_opening
+    floor = context.settings.relevance_floor
     offers = Offers(candidates, recalls, wanted, hidden, floor, is_early=is_early, team=team)
 
     degraded: list[str] = []
@@ -169,6 +167,7 @@ async def fill(
         return found
 
     if team is not None:
+        _note_places(entries, team)
         await read_conflicts(team.records)
     opening = await load_opening() if background.has_opening and wanted.with_opening else None
     is_briefed = briefing.is_due(entries, wanted)

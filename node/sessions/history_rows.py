@@ -18,7 +18,13 @@ from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
 from node.search.stages import Stages
 from node.sessions.candidates import Candidates, Columns, Floats, Mask, id_of
-from node.sessions.team_rows import ScopePlaces, cold_turn_ids, column_at, find_team
+from node.sessions.team_rows import (
+    ScopePlaces,
+    cold_turn_ids,
+    column_at,
+    find_team,
+    latest_repetitions,
+)
 from node.sessions.team_turns import Team, TeamRequest, with_records
 from storage import filter_columns, row_table
 from storage.cold.segment import Damaged, keys_of_ids
@@ -95,6 +101,8 @@ class CandidateReader:
         self._given = {each.id: each for each in given}
         self._team_request = team_request if team_request and team_request.keys else None
         self._team: Team | None = None
+        self._missed_repetitions: list[Resident | MemoryId] = []
+        """The latest turns with the text of the best hit, if the recall had no room for them."""
         # What people say about themselves holds in every repository.
         anywhere = filters if filters.repository is None else replace(filters, repository=None)
         writes = queries[0].writes if queries else None
@@ -110,6 +118,11 @@ class CandidateReader:
     async def read_columns(self) -> Candidates:
         """The candidates. Only the given ones have been read."""
         columns = await self._columns_of_all_tiers()
+        if self._team_request is not None and self._missed_repetitions:
+            for turn in filter(None, await self._records(self._missed_repetitions)):
+                self._given[turn.id] = turn
+                self._team_request = self._team_request.with_repetition(turn)
+            columns = await self._columns_of_all_tiers()
         if filter_columns.needs_records(self._filters):
             records = await self._allowed_records(columns.memories)
             columns = columns.subset(np.flatnonzero([each is not None for each in records]))
@@ -225,20 +238,21 @@ class CandidateReader:
                 history = np.append(history, added)
 
             if self._team_request is not None:
-                self._team = find_team(
-                    scope,
-                    self._viewer,
-                    self._team_request,
-                    given,
-                    self._filters.repository,
-                    searched_words(self._queries[0].question.topic_words),
-                    now_ms(self._context),
-                )
+                self._find_team(scope, given, self._team_request)
             neighbours = self._neighbours(scope, given if is_whole else np.append(given, history))
             places = np.sort(np.concatenate([history, pinned, given, neighbours]))
             is_kept = _are_listed(scope, places)
             is_kept[1:] &= places[1:] != places[:-1]
             return self._copy_columns(scope, places[is_kept], given)
+
+    def _find_team(self, scope: Scope, given: ScopePlaces, wanted: TeamRequest) -> None:
+        words = searched_words(self._queries[0].question.topic_words)
+        repository = self._filters.repository
+        now = now_ms(self._context)
+        self._team = find_team(scope, self._viewer, wanted, given, repository, words, now)
+        repeated = None if self._team is None else wanted.repeated_hit
+        latest = [] if repeated is None else latest_repetitions(scope, repeated.hit.memory)
+        self._missed_repetitions = [each for each in latest if id_of(each) not in wanted.hits]
 
     def _history(self, scope: Scope) -> tuple[ScopePlaces, bool]:
         """The candidates from the viewer's history, and whether they are all of that history."""

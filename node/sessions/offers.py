@@ -26,7 +26,7 @@ from node.sessions.team_turns import (
     are_shared_turns,
     combined_score,
     find_labels,
-    labels_of,
+    hours_of,
 )
 from node.sessions.values import Values
 from storage.conversations import conversation_key
@@ -233,7 +233,7 @@ class Offers:
         """
         candidates = self.candidates
         rows = candidates.columns.rows
-        is_joint, _ = find_labels(labels_of(rows), team.joint_labels)
+        is_joint, _ = find_labels(hours_of(rows), team.joint_hours)
         found = are_shared_turns(rows["kinds"]) & (is_joint | ~candidates.is_history)
         return found & ~candidates.by_user if candidates.has_user else found
 

@@ -27,8 +27,10 @@ from storage.text.standing import is_own_words
 
 MAX_MISFITS: Final = 12
 """When this many passages have not fitted, the rest of the room is not worth filling."""
-BEFORE_OUTCOME: Final = 2
-"""After this many passages comes the end of the best conversation, however many others match."""
+BEFORE_OUTCOMES: Final = 2
+"""After this many passages come the ends of the best runs, however many other passages match."""
+MIN_SCORE_FOR_OUTCOME: Final = 0.9
+"""A run with this share of the best one's score is among those."""
 TASK_BYTES: Final = 250
 """How much of its first turn comes with a conversation, to tell which task its results are for."""
 
@@ -63,8 +65,8 @@ class TeamPassages:
         self._quoted: dict[int, list[Span]] = defaultdict(list)
         self._chosen: dict[int, int] = {}
         """The fingerprint of each passage that was added."""
-        self._outcome = self._best_of_last_turn(first_values)
-        """The passage with which the best conversation ends, until it is added."""
+        self._outcomes = self._find_outcomes(first_values)
+        """The passages with which the best runs end, until they are added."""
         self.tokens = 0
         """What the chosen passages take."""
 
@@ -86,14 +88,13 @@ class TeamPassages:
                 if place == 0 and number < BEST_CONVERSATIONS and not conversation.is_chat:
                     self._openings[number] = len(self._turns)
                 self._turns.append(turn)
-                replied_share = self._share_of(previous) if is_reply else 0.0
                 self._previous.append(previous)
                 self._conversations.append(number)
                 signals.append(
                     TurnSignals(
                         conversation=conversation.score,
                         recalled=self._share_of(turn),
-                        replies_to=replied_share,
+                        replies_to=self._share_of(previous) if is_reply else 0.0,
                         is_last=place >= size - LAST_TURNS,
                         place=place / max(size - 1, 1),
                         is_in_chat=conversation.is_chat,
@@ -102,14 +103,18 @@ class TeamPassages:
                 )
         return signals
 
-    def _best_of_last_turn(self, values: NDArray[np.float64]) -> int | None:
-        """The most valuable passage of the best conversation's last turn that is no small talk."""
-        if self._team.conversations[0].is_chat:
-            return None
-        numbers = reversed(range(self._conversations.count(0)))
-        last = next((x for x in numbers if not is_pleasantry(self._turns[x].content)), None)
-        passages = places_in(self._pool.texts == last)
-        return int(passages[values[passages].argmax()]) if len(passages) else None
+    def _find_outcomes(self, values: NDArray[np.float64]) -> list[int]:
+        """For each of the best runs, the best passage of its last turn that is no small talk."""
+        found = []
+        for number, conversation in enumerate(self._team.conversations[:BEST_CONVERSATIONS]):
+            if conversation.is_chat or conversation.score < MIN_SCORE_FOR_OUTCOME:
+                continue
+            turns = [at for at, each in enumerate(self._conversations) if each == number]
+            while turns and is_pleasantry(self._turns[turns[-1]].content):
+                turns.pop()
+            passages = places_in(np.isin(self._pool.texts, turns[-1:]))
+            found += passages[values[passages].argsort()[-1:]].tolist()
+        return found
 
     def _share_of(self, turn: Resident | None) -> float:
         hit = None if turn is None else self._team.hits.get(turn.id)
@@ -125,8 +130,8 @@ class TeamPassages:
         waiting = self._waiting
         misfits: list[tuple[float, int]] = []
         while waiting and len(misfits) < MAX_MISFITS:
-            if self._outcome is not None and len(self._chosen) >= BEFORE_OUTCOME:
-                outcome, self._outcome = self._outcome, None
+            while self._outcomes and len(self._chosen) >= BEFORE_OUTCOMES:
+                outcome = self._outcomes.pop(0)
                 if self._is_worth_showing(outcome):
                     self._add(outcome, limit)
             _, at = heappop(waiting)

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from node.sessions.candidates import id_of
 from node.sessions.team_turns import (
     BEST_CONVERSATIONS,
+    LATEST_RUNS,
     ROW_NAMES,
     Team,
     TeamRequest,
@@ -19,7 +20,8 @@ from node.sessions.team_turns import (
     are_shared_turns,
     choose_turns,
     find_labels,
-    joint_labels,
+    hours_of,
+    joint_hours,
     label_of,
     labels_of,
 )
@@ -27,10 +29,11 @@ from storage import row_table
 from storage.filter_columns import AGENT, HAS_USER, PROJECT, applies_in
 from storage.kernels.tables import Scope
 from storage.kernels.words import words_held
-from storage.model import MemoryId, Viewer
+from storage.model import MemoryId, Resident, Viewer
 from storage.postgres.pool import Tx
 from storage.rows.memory import conversations
 from storage.text.question import Words
+from storage.text.traits import LENGTH, traits_of
 
 ScopePlaces = NDArray[np.int32]
 
@@ -71,14 +74,15 @@ def find_team(
     is_turn &= PROJECT.of(authors) == PROJECT.packed(viewer.project)
     if repository is not None:
         is_turn &= applies_in(repository, unassigned=wanted.with_unassigned).among(authors)
-    labels = labels_of(rows)
-    is_wanted, _ = find_labels(labels, np.unique(np.array([*map(label_of, keys)], np.uint64)))
+    wanted_labels = np.unique(np.array([*map(label_of, keys)], np.uint64))
+    is_wanted, _ = find_labels(labels_of(rows), wanted_labels)
     columns = _turn_columns(scope, np.sort(places[is_turn & is_wanted]), wanted, given, words)
     chosen, best_score = choose_turns(columns, wanted, viewer.agent_id, now_ms)
     if not chosen:
         return None
     is_history = is_own if viewer.user_id is None else HAS_USER.of(rows["kinds"]) > 0
-    joint = joint_labels(labels[is_turn], authors[is_turn], is_history[is_turn])
+    rows["created"] = column_at(scope, "created", places)
+    joint = joint_hours(hours_of(rows)[is_turn], authors[is_turn], is_history[is_turn])
     return Team(chosen, wanted.hits, best_score, joint)
 
 
@@ -95,6 +99,20 @@ def _turn_columns(
         lambda chosen: scope.memories_at(places[chosen]),
         lambda chosen: words_held(scope, words, places[chosen]),
     )
+
+
+def latest_repetitions(scope: Scope, turn: Resident) -> list[Resident | MemoryId]:
+    """The newest shared turns whose columns suggest that they repeat this one.
+
+    A recall has room for only so many equal hits, and may have left out the latest.
+    """
+    traits, wording = traits_of(turn.content)
+    places = scope.with_traits(row_table.SPOKEN, in_shared_parts=turn.user_id is None)
+    places = places[column_at(scope, "wordings", places) == wording]
+    is_alike = column_at(scope, "traits", places) & LENGTH == traits & LENGTH
+    places = places[is_alike & are_shared_turns(column_at(scope, "kinds", places))]
+    latest = places[column_at(scope, "created", places).argsort()[-LATEST_RUNS:]]
+    return scope.memories_at(latest)
 
 
 async def cold_turn_ids(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -34,6 +35,8 @@ BEST_CONVERSATIONS: Final = 3
 """Of this many conversations, the turns that are no hits are read too."""
 HIT_DECAY: Final = 0.5
 """The hits of a conversation count 1, 1/2, 1/4 and so on, so that a long one cannot win by size."""
+LATEST_RUNS: Final = 2
+"""The runs of a repeated task that go first. The very latest may be the one that is under way."""
 LAST_TURNS: Final = 2
 """The turns that end a conversation, and usually have its outcome."""
 MIN_SHARE_OF_PERSON: Final = 1 / 4
@@ -70,6 +73,20 @@ class TeamRequest(NamedTuple):
         relevant = (each.hit.memory for each in self.hits.values() if each.is_relevant)
         return list(filter(None, dict.fromkeys([self.current, *map(conversation_key, relevant)])))
 
+    @property
+    def repeated_hit(self) -> TurnHit | None:
+        """The best hit if another one has the same text, so that there may be many more."""
+        texts = [each.hit.memory.content for each in self.hits.values()]
+        return next(iter(self.hits.values())) if texts and texts[0] in texts[1:] else None
+
+    def with_repetition(self, turn: Resident) -> TeamRequest:
+        """The request with a further turn as a hit, if that repeats the `repeated_hit`."""
+        best = self.repeated_hit
+        if best is None or turn.content != best.hit.memory.content:
+            return self
+        twin = best._replace(hit=replace(best.hit, memory=turn))
+        return self._replace(hits={turn.id: twin, **self.hits})
+
 
 class TurnColumns(NamedTuple):
     """The visible shared turns under some keys."""
@@ -104,8 +121,8 @@ class Team(NamedTuple):
     hits: Mapping[MemoryId, TurnHit]
     best_score: float
     """The `combined_score` of the best conversation."""
-    joint_labels: Labels
-    """The keys in the reader's history under which several agents have turns."""
+    joint_hours: Labels
+    """The `hours_of` the reader's history in which several agents have turns."""
 
     @property
     def ids(self) -> set[MemoryId]:
@@ -134,6 +151,15 @@ def labels_of(rows: Rows) -> Labels:
     return SEQUENCE.of(rows["sources"]) | (HAS_USER.of(rows["kinds"]) > 0).astype(np.uint64)
 
 
+def hours_of(rows: Rows) -> Labels:
+    """For each row, its label together with its hour by the clock.
+
+    Turns with the same value have no long silence between them, so they are in one conversation.
+    """
+    hours = (rows["created"] // LONGEST_SILENCE_MS).astype(np.uint32)
+    return labels_of(rows) | (hours << 1).astype(np.uint64)
+
+
 def label_of(key: ConversationKey) -> int:
     """The value in `labels_of` for the turns under a key."""
     return SEQUENCE.packed(key.session) | (key.user_id is not None)
@@ -147,14 +173,14 @@ def find_labels(labels: Labels, wanted: Labels) -> tuple[Mask, Places]:
     return wanted[nearest] == labels, nearest
 
 
-def joint_labels(labels: Labels, authors: Labels, is_history: Mask) -> Labels:
-    """Those labels of the marked turns under which more than one agent has turns."""
+def joint_hours(hours: Labels, authors: Labels, is_history: Mask) -> Labels:
+    """Those hours of the marked turns in which more than one agent has turns."""
     agents = AGENT.of(authors)
-    wanted, first = np.unique(labels[is_history], return_index=True)
-    is_wanted, index = find_labels(labels, wanted)
+    wanted, first = np.unique(hours[is_history], return_index=True)
+    is_wanted, index = find_labels(hours, wanted)
     index = index[is_wanted]
     is_of_another = agents[is_wanted] != agents[is_history][first][index]
-    return wanted[np.unique(index[is_of_another])]
+    return wanted.take(np.unique(index[is_of_another]))
 
 
 class _Found(NamedTuple):
@@ -200,7 +226,7 @@ def choose_turns(
 def _conversations(
     columns: TurnColumns, wanted: TeamRequest, reader: AgentId, now_ms: int
 ) -> list[_Found]:
-    """The conversations with a relevant hit, and the current one, by descending score."""
+    """The conversations with a relevant hit, and the current one; the best comes first."""
     rows = columns.rows
     labels = labels_of(rows)
     order = np.lexsort((rows["sequences"], rows["positions"], rows["created"], labels))
@@ -238,7 +264,25 @@ def _conversations(
         if scores[number] and (agents[turns] != alone).any():
             is_chat = _is_chat(agents[turns], rows["traits"][order[turns]])
             found.append(_Found(scores[number], key, is_chat, order[turns], hits[number]))
-    return sorted(found, key=lambda each: (-each.score, each.key != wanted.current))
+    found.sort(key=lambda each: (-each.score, each.key != wanted.current))
+    return _with_latest_first(found, rows["created"])
+
+
+def _with_latest_first(found: list[_Found], created: NDArray[np.int64]) -> list[_Found]:
+    """Of the runs that have the best one's best hit word for word, the latest count as the best.
+
+    A task may have been done many times, and the outcome of its latest run is the current one.
+    """
+    if not found or found[0].is_chat or not found[0].hits:
+        return found
+    text = max(found[0].hits.values(), key=lambda each: each.share).hit.memory.content
+    repeating = [
+        each for each in found if any(x.hit.memory.content == text for x in each.hits.values())
+    ]
+    repeating.sort(key=lambda each: -created.item(each.order[-1]))
+    latest = repeating[:LATEST_RUNS]
+    others = [each for each in found if all(each is not x for x in latest)]
+    return [*(each._replace(score=found[0].score) for each in latest), *others]
 
 
 def _is_chat(agents: Labels, traits: Labels) -> bool:
@@ -275,7 +319,8 @@ def _other_turns(columns: TurnColumns, conversation: _Found, lengths: Places) ->
     promise[0] = promise[-LAST_TURNS:] = np.inf
     best = promise.argsort(kind="stable")[::-1][:MAX_TURNS]  # of equal ones, the latest first
     chars_before = lengths[best].cumsum() - lengths[best]
-    return best[(chars_before < MAX_CHARS) | (promise[best] == np.inf)]
+    chosen: Places = best[(chars_before < MAX_CHARS) | (promise[best] == np.inf)]
+    return chosen
 
 
 def with_records(

@@ -524,7 +524,7 @@ class GraphAnswer(Answer, tag=20, frozen=True):
 class AroundAnswer(GraphAnswer, tag=21, frozen=True):
     """The hits of a recall with `around`."""
 
-    around: tuple[tuple[MemoryRecord, ...], ...] = ()  # per hit: its neighbours by position
+    around: tuple[tuple[MemoryRecord, ...], ...] = ()  # per hit: its neighbours, in order
 
 
 class ResultPart(Message, tag=22, frozen=True):

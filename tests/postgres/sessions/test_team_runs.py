@@ -146,6 +146,18 @@ async def test_runs_at_the_same_time_are_not_mixed(team):
     assert all(line.endswith("(second)") for line in lines[6:])
 
 
+@pytest.mark.parametrize("tier", ["resident", "cold"])
+@pytest.mark.parametrize("days", [5, 70])
+async def test_a_daily_task_gets_its_latest_result(team, days, tier):
+    for day in range(days):
+        result = ("checker", f"Operator number {1_000 + day} does.")
+        await work(team, [*RUN[:2], result], session=f"day-{day}")
+        team.world.pass_time(days=1)
+    await work(team, RUN[:1], session="today")
+    await move_to(team, tier)
+    assert result[1] in await context(team, max_tokens=300)
+
+
 async def test_a_long_silence_separates_conversations(team):
     await say(team, "coder", CLAIM, "default")
     team.world.pass_time(minutes=59)
@@ -237,12 +249,28 @@ async def test_the_own_turns_of_other_runs_do_not_fill_a_participants_context(te
     assert "toner" not in text
 
 
+async def test_an_agent_keeps_its_own_chat_under_a_key_that_a_run_has_used_before(team):
+    await work(team, session="default")
+    team.world.pass_time(days=1)
+    own = "I would take the Skye ferry even on Sundays."
+    await say(team, "newcomer", own, "default")
+    await say(team, "newcomer", "Gardening is next.", "default")
+    assert body(await context(team))[-3:] == [
+        "DAY:",
+        f"- assistant: {own}",
+        "- assistant: Gardening is next.",
+    ]
+
+
 async def test_a_run_is_found_beside_a_much_larger_project(team):
     await team.world.agent("stranger", project_id=await team.world.project("other"))
     notes = [{"content": f"Note {number}", "agent_id": "stranger"} for number in range(200)]
     await post(team, "memory/remember/batch", memories=notes)
     turns = [RUN[0], *chatter(6), RUN[-1]]
-    await work(team, turns)
+    others = [(agent, f"Toner is ordered, says {agent}.") for agent, _ in 3 * RUN[1:]]
+    for each in (others, turns, others):  # the index lists these rows by agent, and not by time
+        await work(team, each)
+        team.world.pass_time(days=1)
     lines = body(await context(team))
     assert [line.split(": ", 1)[1] for line in lines[1:]] == [text for _, text in turns]
 

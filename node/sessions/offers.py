@@ -110,6 +110,8 @@ def turn_hits(
     relevance_floor: float,
 ) -> dict[MemoryId, TurnHit]:
     """The hits that are shared turns, by descending share of their recall's best score."""
+    if not any(conversation_key(hit.memory) for found in recalls for hit in found.hits):
+        return {}
     shown = [
         (hit, hit.score / (found.hits[0].score or 1.0))
         for found in recalls

@@ -139,8 +139,13 @@ class _Line(NamedTuple):
 
 
 def _has_gap(earlier: _Line | None, later: _Line | None) -> bool:
-    """Whether two turns would read as a remark and its reply, although they are not."""
-    if earlier is None or later is None or earlier.entry.label == later.entry.label:
+    """Whether two turns would read as a remark and its reply, although they are not.
+
+    In a team's conversation every gap counts, since a colleague may have objected in it.
+    """
+    if earlier is None or later is None:
+        return False
+    if earlier.entry.label == later.entry.label and earlier.entry.conversation is None:
         return False
     sequence, position = earlier.entry.order
     are_turns = bool(

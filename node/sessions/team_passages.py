@@ -31,7 +31,7 @@ BEFORE_OUTCOMES: Final = 2
 """After this many passages come the ends of the best runs, however many other passages match."""
 MIN_SCORE_FOR_OUTCOME: Final = 0.9
 """A run with this share of the best one's score is among those."""
-TASK_BYTES: Final = 250
+TASK_BYTES: Final = 300
 """How much of its first turn comes with a conversation, to tell which task its results are for."""
 
 
@@ -49,7 +49,7 @@ class TeamPassages:
         self._conversations: list[int] = []
         """For each turn the number of its conversation."""
         self._openings: dict[int, int] = {}
-        """For each of the best conversations its first turn, until that is quoted."""
+        """For each of the best conversations its first turn."""
         signals = self._list_turns()
         words = offers.prompt_words
         self._keywords = keywords_of(words, [1.0] * len(words))
@@ -65,6 +65,8 @@ class TeamPassages:
         self._quoted: dict[int, list[Span]] = defaultdict(list)
         self._chosen: dict[int, int] = {}
         """The fingerprint of each passage that was added."""
+        self._begun: set[int] = set()
+        """The conversations that have a passage in the context."""
         self._outcomes = self._find_outcomes(first_values)
         """The passages with which the best runs end, until they are added."""
         self.tokens = 0
@@ -75,6 +77,8 @@ class TeamPassages:
         signals = []
         for number, conversation in enumerate(self._team.conversations):
             size = conversation.size
+            # A coding assistant keeps each context, and must not collect its colleagues' chats.
+            needs_hit = conversation.is_chat and self._offers.wanted.adds_up
             turns = {
                 place: turn
                 for place, turn in zip(conversation.places, conversation.turns, strict=True)
@@ -84,6 +88,8 @@ class TeamPassages:
                 if self._offers.model_has(turn):
                     continue
                 previous = turns.get(place - 1)
+                if needs_hit and not (self._is_relevant(turn) or self._is_relevant(previous)):
+                    continue
                 is_reply = previous is not None and _speaker(previous) != _speaker(turn)
                 if place == 0 and number < BEST_CONVERSATIONS and not conversation.is_chat:
                     self._openings[number] = len(self._turns)
@@ -120,6 +126,10 @@ class TeamPassages:
         hit = None if turn is None else self._team.hits.get(turn.id)
         return 0.0 if hit is None else hit.share
 
+    def _is_relevant(self, turn: Resident | None) -> bool:
+        hit = None if turn is None else self._team.hits.get(turn.id)
+        return hit is not None and hit.is_relevant
+
     def take(self, limit: int) -> None:
         """Add passages by descending value while the context has fewer than `limit` tokens.
 
@@ -138,6 +148,10 @@ class TeamPassages:
             value = self._values.item(at) + NOVELTY_WEIGHT * pool.novelty(at)
             if waiting and value < -waiting[0][0]:
                 heappush(waiting, (-value, at))
+                continue
+            is_new = self._conversations[pool.texts.item(at)] not in self._begun
+            if misfits and self._begun and is_new:
+                misfits.append((-value, at))  # a scrap is not worth another conversation
                 continue
             may_fit = pool.tokens.item(at) <= self._packing.tokens_left(limit)
             if not may_fit or (self._is_worth_showing(at) and not self._add(at, limit)):
@@ -183,11 +197,13 @@ class TeamPassages:
             return False
         self._chosen[at] = pool.fingerprints.item(at)
         pool.learn(at)
-        opening = self._openings.pop(self._conversations[number], number)
-        if opening != number:
+        conversation = self._conversations[number]
+        opening = self._openings.get(conversation, number)
+        if conversation not in self._begun and opening != number:
             parts = best_parts(self._turns[opening].content, self._keywords, TASK_BYTES)
             if parts and all(self._may_quote(opening, each) for each in parts):
                 self._quote(opening, parts, limit)
+        self._begun.add(conversation)
         return True
 
     def _quote(self, number: int, parts: Sequence[Span], limit: int) -> bool:

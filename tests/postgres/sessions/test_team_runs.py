@@ -292,6 +292,16 @@ async def test_the_end_of_a_colleagues_chat_is_not_taken_for_an_outcome(team):
     assert "Plums" not in "".join(lines)
 
 
+async def test_a_coding_assistant_gets_only_the_relevant_turns_of_a_colleagues_chat(team):
+    said = ["Which port does staging use?", "It is 6543.", "Any ideas for dinner?", "Plums."]
+    for number, text in enumerate(said):
+        role = ("user", "assistant")[number % 2]
+        await say(team, "coder", text, "chat", role, metadata={"repository": "shop"})
+    text = await context(team, "the port of staging", repository="shop", session="mine")
+    assert "6543" in text
+    assert "Plums" not in text
+
+
 async def test_an_unrelated_prompt_gets_no_run(team):
     await work(team)
     assert await context(team, "Translate 'goodbye' into Finnish") == ""

@@ -53,7 +53,7 @@ async def _read_neighbours(
     sides = list(map(_by_position, memories, in_sequences))
 
     keys = _keys_with_authors(memories) if context.agents.has_colleagues(query.agent) else {}
-    outlines = await conversations.outlines(tx, keys, viewer, now, metadata) if keys else {}
+    outlines = await conversations.outlines(tx, keys, viewer, now, metadata)
     for at, memory in enumerate(memories):
         key = conversation_key(memory)
         if key in outlines:

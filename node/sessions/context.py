@@ -2,8 +2,8 @@
 
 `fill` takes these steps:
 
-    CandidateReader  copies the columns of the user's history, the profile and the hits, and
-                     picks the turns of the teams' conversations to which the hits lead
+    CandidateReader  copies the columns of the user's history, the profile and the hits
+    TeamReader       picks the turns of the teams' conversations to which the hits lead
     Offers           decides which of those candidates may be shown, and values them
     Shortlist        picks the few whose texts are worth reading
     Chooser          ranks their whole texts and passages, and has `TeamPassages` rank the teams'
@@ -29,15 +29,15 @@ from node.sessions.candidates import Candidates, id_of
 from node.sessions.chooser import Chooser
 from node.sessions.entries import Entries
 from node.sessions.history_rows import CandidateReader, resident_turns
-from node.sessions.offers import ContextRequest, Offers, is_own_turn, turn_hits
+from node.sessions.offers import ContextRequest, Offers, is_own_turn
 from node.sessions.opening import Opening, read_opening, recent_entries, summary_entry
 from node.sessions.packing import Entry, Packing
 from node.sessions.profile import Claims, Profile, profile_of, read_claims
 from node.sessions.shortlist import Shortlist
 from node.sessions.store import Sessions
 from node.sessions.summaries import EXTRACTIVE
-from node.sessions.team_turns import Team, TeamRequest
-from storage.conversations import ConversationKey
+from node.sessions.team_rows import TeamReader
+from node.sessions.team_turns import Team
 from storage.model import NO_DETAILS, MemoryId, Resident
 from storage.row_table import is_listed
 from storage.rows.memory import memory_lists, sessions
@@ -138,8 +138,10 @@ async def fill(
     given = [each for each in given if not context.residency.was_removed(each.id)]
     queries = [each.prepared for each in recalls if each.prepared]
     viewer = context.agents.viewer(entries.agent)
-    team_request = _team_request(entries, recalls, wanted, hidden) if queries else None
-    reader = CandidateReader(context, viewer, wanted.filters, queries, given, team_request)
+    team_reader = None
+    if queries and "memories" in wanted.sections and context.agents.has_colleagues(entries.agent):
+        team_reader = TeamReader(context, viewer, recalls, wanted, hidden)
+    reader = CandidateReader(context, viewer, wanted.filters, queries, given, team_reader)
     candidates = await reader.read_columns()
     team = await reader.read_team()
     is_young = session is not None and session.next_position <= EARLY_TURNS
@@ -214,24 +216,6 @@ async def fill(
     if reader.lacks_older_history:
         degraded.append(COLD_NOT_SEARCHED)
     return Filled(packing, omitted, profile, candidates, degraded)
-
-
-def _team_request(
-    entries: Entries,
-    recalls: Sequence[RecallResult],
-    wanted: ContextRequest,
-    hidden: Session | None,
-) -> TeamRequest | None:
-    """What leads to teams' conversations; None for an agent that cannot have any."""
-    context = entries.context
-    agent = entries.agent
-    if "memories" not in wanted.sections or not context.agents.has_colleagues(agent):
-        return None
-    current = None
-    if wanted.session is not None:
-        current = ConversationKey(agent.project_id, agent.user_id, wanted.session)
-    floor = context.settings.relevance_floor
-    return TeamRequest(turn_hits(recalls, wanted, hidden, floor), current, wanted.with_unassigned)
 
 
 def _note_places(entries: Entries, team: Team) -> None:

@@ -18,17 +18,11 @@ from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
 from node.search.stages import Stages
 from node.sessions.candidates import Candidates, Columns, Floats, Mask, id_of
-from node.sessions.team_rows import (
-    ScopePlaces,
-    cold_turn_ids,
-    column_at,
-    find_team,
-    latest_repetitions,
-)
-from node.sessions.team_turns import Team, TeamRequest, with_records
+from node.sessions.team_rows import ScopePlaces, TeamReader, column_at
+from node.sessions.team_turns import Team
 from storage import filter_columns, row_table
 from storage.cold.segment import Damaged, keys_of_ids
-from storage.filters import NO_FILTERS, Filters, in_repository, passes
+from storage.filters import NO_FILTERS, Filters, in_repository
 from storage.kernels.tables import Part, Scope
 from storage.kernels.vectors import cosines_at
 from storage.kernels.words import words_held
@@ -92,17 +86,14 @@ class CandidateReader:
         filters: Filters,
         queries: Sequence[PreparedQuery],
         given: Sequence[Resident],
-        team_request: TeamRequest | None = None,
+        team: TeamReader | None = None,
     ) -> None:
         self._context = context
         self._viewer = viewer
         self._filters = filters
         self._queries = queries
         self._given = {each.id: each for each in given}
-        self._team_request = team_request if team_request and team_request.keys else None
-        self._team: Team | None = None
-        self._missed_repetitions: list[Resident | MemoryId] = []
-        """The latest turns with the text of the best hit, if the recall had no room for them."""
+        self._team = team
         # What people say about themselves holds in every repository.
         anywhere = filters if filters.repository is None else replace(filters, repository=None)
         writes = queries[0].writes if queries else None
@@ -118,10 +109,8 @@ class CandidateReader:
     async def read_columns(self) -> Candidates:
         """The candidates. Only the given ones have been read."""
         columns = await self._columns_of_all_tiers()
-        if self._team_request is not None and self._missed_repetitions:
-            for turn in filter(None, await self._records(self._missed_repetitions)):
-                self._given[turn.id] = turn
-                self._team_request = self._team_request.with_repetition(turn)
+        if self._team is not None and (turns := await self._team.add_repetitions(self._records)):
+            self._given |= {each.id: each for each in turns}
             columns = await self._columns_of_all_tiers()
         if filter_columns.needs_records(self._filters):
             records = await self._allowed_records(columns.memories)
@@ -137,23 +126,7 @@ class CandidateReader:
 
     async def read_team(self) -> Team | None:
         """The conversations that `read_columns` has found, with their records; None without any."""
-        team = self._team
-        if team is None or self._team_request is None:
-            return None
-        filters = replace(self._filters, unassigned=self._team_request.with_unassigned)
-        is_filtered = filters != NO_FILTERS
-        was_removed = self._context.residency.was_removed
-        turns = [turn for each in team.conversations for turn in each.turns]
-        records = {
-            each.id: each
-            for each in await self._records(turns)
-            if each and not was_removed(each.id) and (not is_filtered or passes(each, filters))
-        }
-        conversations = [
-            with_records(each, [records.get(id_of(turn)) for turn in each.turns])
-            for each in team.conversations
-        ]
-        return team._replace(conversations=conversations)
+        return None if self._team is None else await self._team.read(self._records)
 
     async def _allowed_records(
         self, wanted: Sequence[Resident | MemoryId]
@@ -237,22 +210,13 @@ class CandidateReader:
                 given = np.append(given, added[[key in self._given for key in outside_indexes]])
                 history = np.append(history, added)
 
-            if self._team_request is not None:
-                self._find_team(scope, given, self._team_request)
+            if self._team is not None:
+                self._team.find(scope, given)
             neighbours = self._neighbours(scope, given if is_whole else np.append(given, history))
             places = np.sort(np.concatenate([history, pinned, given, neighbours]))
             is_kept = _are_listed(scope, places)
             is_kept[1:] &= places[1:] != places[:-1]
             return self._copy_columns(scope, places[is_kept], given)
-
-    def _find_team(self, scope: Scope, given: ScopePlaces, wanted: TeamRequest) -> None:
-        words = searched_words(self._queries[0].question.topic_words)
-        repository = self._filters.repository
-        now = now_ms(self._context)
-        self._team = find_team(scope, self._viewer, wanted, given, repository, words, now)
-        repeated = None if self._team is None else wanted.repeated_hit
-        latest = [] if repeated is None else latest_repetitions(scope, repeated.hit.memory)
-        self._missed_repetitions = [each for each in latest if id_of(each) not in wanted.hits]
 
     def _history(self, scope: Scope) -> tuple[ScopePlaces, bool]:
         """The candidates from the viewer's history, and whether they are all of that history."""
@@ -338,8 +302,8 @@ class CandidateReader:
         if turns:
             around = await memory_lists.around(tx, turns, 1, viewer, now)
             ids += [row.id for rows in around for row in rows]
-        if self._team_request is not None:
-            of_teams, are_all = await cold_turn_ids(tx, viewer, self._team_request, now)
+        if self._team is not None:
+            of_teams, are_all = await self._team.ids_without_index(tx)
             self.lacks_older_history |= not are_all
             ids += of_teams
         cold = [each for each in {*ids, *stating} if each not in context.residency.graph]

@@ -11,7 +11,7 @@ import re
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 from functools import cached_property
 from hashlib import blake2b
 from itertools import count, pairwise
@@ -171,6 +171,7 @@ class Packing:
         """By memory; a summary is under None."""
         self._groups: dict[tuple[Section, _Group], list[_Line]] = {}
         """The lines under each heading and date, in their order."""
+        self._group_of: dict[tuple[date | None, Conversation | None], _Group] = {}
         self._under_heading = Counter[Section]()
         self._serials = count()
 
@@ -230,15 +231,18 @@ class Packing:
         text = entry.line
         if self._with_ids and entry.memory is not None:
             text = f"- [{id_text(entry.memory.id)}]{text.removeprefix('-')}"
-        day = "" if entry.at is None else str(entry.at.astimezone(self._zone).date())
-        if entry.conversation is None:
-            group = _Group(day, (), day and f"{day}:", DATE_TOKENS if day else 0)
-        else:
-            group = self._group_of(entry.conversation, day)
+        day = None if entry.at is None else entry.at.astimezone(self._zone).date()
+        if (day, entry.conversation) not in self._group_of:
+            self._group_of[day, entry.conversation] = self._new_group(day, entry.conversation)
+        group = self._group_of[day, entry.conversation]
         place = (entry.moment, next(self._serials))
         return _Line(entry, text, group, count_tokens(text) + 1, place)
 
-    def _group_of(self, conversation: Conversation, day: str) -> _Group:
+    def _new_group(self, day: date | None, conversation: Conversation | None) -> _Group:
+        if day is None:
+            return _Group("", (), "", 0)
+        if conversation is None:
+            return _Group(str(day), (), f"{day}:", DATE_TOKENS)
         key = " ".join(conversation.session.split())
         if len(key) > MAX_SHOWN_KEY_CHARS:  # the end of a long key is what tells it from others
             key = GAP + key[-MAX_SHOWN_KEY_CHARS:]

@@ -1,15 +1,21 @@
-"""Finds the turns of teams' conversations in the columns of the indexes, or else in PostgreSQL."""
+"""Reads the turns of teams' conversations for a context: their columns, and then their texts."""
 
 from __future__ import annotations
 
-from datetime import datetime
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from functools import cached_property
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
+from node.search.context import SearchContext
+from node.search.query import now_ms
+from node.search.recall import RecallResult
 from node.sessions.candidates import id_of
+from node.sessions.offers import ContextRequest, turn_hits
 from node.sessions.team_turns import (
     BEST_CONVERSATIONS,
     LATEST_RUNS,
@@ -24,18 +30,24 @@ from node.sessions.team_turns import (
     joint_hours,
     label_of,
     labels_of,
+    with_records,
 )
 from storage import row_table
+from storage.conversations import ConversationKey
 from storage.filter_columns import AGENT, HAS_USER, PROJECT, applies_in
+from storage.filters import NO_FILTERS, passes
 from storage.kernels.tables import Scope
 from storage.kernels.words import words_held
 from storage.model import MemoryId, Resident, Viewer
 from storage.postgres.pool import Tx
 from storage.rows.memory import conversations
-from storage.text.question import Words
+from storage.rows.memory.sessions import Session
+from storage.text.passages import searched_words
 from storage.text.traits import LENGTH, traits_of
 
-ScopePlaces = NDArray[np.int32]
+ScopePlaces: TypeAlias = NDArray[np.int32]
+ReadRecords: TypeAlias = Callable[[Sequence[Resident | MemoryId]], Awaitable[list[Resident | None]]]
+"""Returns the record of each memory, or None if it is gone."""
 
 MAX_COLD_TURNS: Final = 200
 """While the cold index is not usable, a context reads only this many turns under a key."""
@@ -46,62 +58,137 @@ def column_at(scope: Scope, name: str, places: ScopePlaces) -> NDArray[Any]:
     return scope.copy_column(name, places, np.empty(len(places), row_table.ROW[name]))
 
 
-def find_team(
-    scope: Scope,
-    viewer: Viewer,
-    wanted: TeamRequest,
-    given: ScopePlaces,
-    repository: str | None,
-    words: Words,
-    now_ms: int,
-) -> Team | None:
-    """The conversations to which a request leads; None without any. Needs the graph's lock.
+class TeamReader:
+    """Finds the conversations to which a prompt's recalls lead, for a `CandidateReader`.
 
-    The places of the hits are among the `given` ones.
+    The turns of the session `hidden` are no hits, since the model has them.
     """
-    keys = wanted.keys
-    has_general = any(key.user_id is None for key in keys)
-    places = scope.with_traits(row_table.SPOKEN, in_shared_parts=has_general)
-    if not has_general:  # the hits of other nodes are in no user's own part
-        places = np.union1d(places, given)
-    authors = column_at(scope, "authors", places)
-    is_own = AGENT.one_of([viewer.agent_id]).among(authors)
-    if is_own.all():
-        return None
 
-    rows = {name: column_at(scope, name, places) for name in ("kinds", "sources")}
-    is_turn = are_shared_turns(rows["kinds"])
-    is_turn &= PROJECT.of(authors) == PROJECT.packed(viewer.project)
-    if repository is not None:
-        is_turn &= applies_in(repository, unassigned=wanted.with_unassigned).among(authors)
-    wanted_labels = np.unique(np.array([*map(label_of, keys)], np.uint64))
-    is_wanted, _ = find_labels(labels_of(rows), wanted_labels)
-    columns = _turn_columns(scope, np.sort(places[is_turn & is_wanted]), wanted, given, words)
-    chosen, best_score = choose_turns(columns, wanted, viewer.agent_id, now_ms)
-    if not chosen:
-        return None
-    is_history = is_own if viewer.user_id is None else HAS_USER.of(rows["kinds"]) > 0
-    rows["created"] = column_at(scope, "created", places)
-    joint = joint_hours(hours_of(rows)[is_turn], authors[is_turn], is_history[is_turn])
-    return Team(chosen, wanted.hits, best_score, joint)
+    def __init__(
+        self,
+        context: SearchContext,
+        viewer: Viewer,
+        recalls: Sequence[RecallResult],
+        wanted: ContextRequest,
+        hidden: Session | None,
+    ) -> None:
+        self._context = context
+        self._viewer = viewer
+        self._recalls = recalls
+        self._wanted = wanted
+        self._hidden = hidden
+        self._team: Team | None = None
+        self._missed_repetitions: list[Resident | MemoryId] = []
+        """The latest turns with the text of the best hit, if the recall had no room for them."""
+
+    @cached_property
+    def _request(self) -> TeamRequest:
+        """A chat, which has no colleague's turn in sight, need not compute it."""
+        wanted = self._wanted
+        floor = self._context.settings.relevance_floor
+        current = None
+        if wanted.session is not None:
+            current = ConversationKey(self._viewer.project, self._viewer.user_id, wanted.session)
+        return TeamRequest(turn_hits(self._recalls, wanted, self._hidden, floor), current)
+
+    def find(self, scope: Scope, given: ScopePlaces) -> None:
+        """Choose the turns to read; the hits are among the `given` ones. Needs the graph's lock."""
+        self._team = self._find_team(scope, given)
+        repeated = None if self._team is None else self._request.repeated_hit
+        latest = [] if repeated is None else _latest_repetitions(scope, repeated.hit.memory)
+        self._missed_repetitions = [x for x in latest if id_of(x) not in self._request.hits]
+
+    async def add_repetitions(self, read_records: ReadRecords) -> list[Resident]:
+        """Count the missed repetitions of the best hit as hits, for which `find` must run again."""
+        if not self._missed_repetitions:
+            return []
+        turns = list(filter(None, await read_records(self._missed_repetitions)))
+        for turn in turns:
+            self._request = self._request.with_repetition(turn)
+        return turns
+
+    async def read(self, read_records: ReadRecords) -> Team | None:
+        """The conversations that were found, with their records; None without any."""
+        team = self._team
+        if team is None:
+            return None
+        filters = replace(self._wanted.filters, unassigned=self._wanted.with_unassigned)
+        is_filtered = filters != NO_FILTERS
+        was_removed = self._context.residency.was_removed
+        turns = [turn for each in team.conversations for turn in each.turns]
+        records = {
+            each.id: each
+            for each in await read_records(turns)
+            if each and not was_removed(each.id) and (not is_filtered or passes(each, filters))
+        }
+        with_texts = [
+            with_records(each, [records.get(id_of(turn)) for turn in each.turns])
+            for each in team.conversations
+        ]
+        return team._replace(conversations=with_texts)
+
+    async def ids_without_index(self, tx: Tx) -> tuple[list[MemoryId], bool]:
+        """The newest turns under the best keys and the replies to hits; and whether that is all."""
+        viewer = self._viewer
+        keys = dict.fromkeys(self._request.keys[: BEST_CONVERSATIONS + 1], viewer.agent_id)
+        outlines = await conversations.outlines(tx, keys, viewer, self._context.now())
+        ids = []
+        for turns in outlines.values():
+            ids += [each.id for each in turns[-MAX_COLD_TURNS:]]
+            ids += [reply.id for turn, reply in pairwise(turns) if turn.id in self._request.hits]
+        return ids, all(len(turns) <= MAX_COLD_TURNS for turns in outlines.values())
+
+    def _find_team(self, scope: Scope, given: ScopePlaces) -> Team | None:
+        viewer = self._viewer
+        places = self._spoken_places(scope, given)
+        authors = column_at(scope, "authors", places)
+        is_own = AGENT.of(authors) == AGENT.packed(viewer.agent_id)
+        if is_own.all() or not (keys := self._request.keys):
+            return None
+
+        rows = {name: column_at(scope, name, places) for name in ("kinds", "sources")}
+        is_turn = are_shared_turns(rows["kinds"])
+        is_turn &= PROJECT.of(authors) == PROJECT.packed(viewer.project)
+        if (repository := self._wanted.filters.repository) is not None:
+            applies = applies_in(repository, unassigned=self._wanted.with_unassigned)
+            is_turn &= applies.among(authors)
+        wanted_labels = np.unique(np.array([*map(label_of, keys)], np.uint64))
+        is_wanted, _ = find_labels(labels_of(rows), wanted_labels)
+        columns = self._turn_columns(scope, np.sort(places[is_turn & is_wanted]), given)
+        now = now_ms(self._context)
+        chosen, best_score = choose_turns(columns, self._request, viewer.agent_id, now)
+        if not chosen:
+            return None
+
+        is_history = is_own if viewer.user_id is None else HAS_USER.of(rows["kinds"]) > 0
+        rows["created"] = column_at(scope, "created", places)
+        joint = joint_hours(hours_of(rows)[is_turn], authors[is_turn], is_history[is_turn])
+        return Team(chosen, self._request.hits, best_score, joint)
+
+    def _spoken_places(self, scope: Scope, given: ScopePlaces) -> ScopePlaces:
+        """The visible rows with a speaker. The large parts are read only for general turns."""
+        if self._viewer.user_id is None or any(key.user_id is None for key in self._request.keys):
+            return scope.with_traits(row_table.SPOKEN)
+        personal = scope.with_traits(row_table.SPOKEN, in_shared_parts=False)
+        # The hits of other nodes are in no user's own part.
+        return np.union1d(personal, given) if self._request.hits else personal
+
+    def _turn_columns(self, scope: Scope, places: ScopePlaces, given: ScopePlaces) -> TurnColumns:
+        """The columns at ascending places."""
+        question = next(each.prepared.question for each in self._recalls if each.prepared)
+        words = searched_words(question.topic_words)
+        given = np.intersect1d(given, places)
+        ids = map(id_of, scope.memories_at(given))
+        indexes = zip(ids, places.searchsorted(given).tolist(), strict=True)
+        return TurnColumns(
+            {name: column_at(scope, name, places) for name in ROW_NAMES},
+            {memory_id: at for memory_id, at in indexes if memory_id in self._request.hits},
+            lambda chosen: scope.memories_at(places[chosen]),
+            lambda chosen: words_held(scope, words, places[chosen]),
+        )
 
 
-def _turn_columns(
-    scope: Scope, places: ScopePlaces, wanted: TeamRequest, given: ScopePlaces, words: Words
-) -> TurnColumns:
-    """The columns at ascending places."""
-    given = np.intersect1d(given, places)
-    ids = map(id_of, scope.memories_at(given))
-    indexes = zip(ids, places.searchsorted(given).tolist(), strict=True)
-    return TurnColumns(
-        {name: column_at(scope, name, places) for name in ROW_NAMES},
-        {memory_id: at for memory_id, at in indexes if memory_id in wanted.hits},
-        lambda chosen: scope.memories_at(places[chosen]),
-        lambda chosen: words_held(scope, words, places[chosen]),
-    )
-
-
-def latest_repetitions(scope: Scope, turn: Resident) -> list[Resident | MemoryId]:
+def _latest_repetitions(scope: Scope, turn: Resident) -> list[Resident | MemoryId]:
     """The newest shared turns whose columns suggest that they repeat this one.
 
     A recall has room for only so many equal hits, and may have left out the latest.
@@ -113,16 +200,3 @@ def latest_repetitions(scope: Scope, turn: Resident) -> list[Resident | MemoryId
     places = places[is_alike & are_shared_turns(column_at(scope, "kinds", places))]
     latest = places[column_at(scope, "created", places).argsort()[-LATEST_RUNS:]]
     return scope.memories_at(latest)
-
-
-async def cold_turn_ids(
-    tx: Tx, viewer: Viewer, wanted: TeamRequest, now: datetime
-) -> tuple[list[MemoryId], bool]:
-    """The newest turns under the best keys and the replies to hits, and whether those are all."""
-    keys = dict.fromkeys(wanted.keys[: BEST_CONVERSATIONS + 1], viewer.agent_id)
-    outlines = (await conversations.outlines(tx, keys, viewer, now)).values()
-    ids = []
-    for turns in outlines:
-        ids += [each.id for each in turns[-MAX_COLD_TURNS:]]
-        ids += [reply.id for turn, reply in pairwise(turns) if turn.id in wanted.hits]
-    return ids, all(len(turns) <= MAX_COLD_TURNS for turns in outlines)

@@ -64,8 +64,6 @@ class TeamRequest(NamedTuple):
     """By descending share."""
     current: ConversationKey | None
     """The key of the session in which the prompt was made."""
-    with_unassigned: bool
-    """Whether work in a repository also gets the conversations that belong to none."""
 
     @property
     def keys(self) -> list[ConversationKey]:

@@ -45,13 +45,14 @@ async def outlines(
 
     A key is left out if only the agent that it maps to has used it, which saves reading a chat.
     """
-    listed = list(keys)
+    listed = await _used_by_others(tx, keys) if keys else []
+    if not listed:
+        return {}
     rows = await tx.fetch(
         SQL.outline,
         in_projects=[each.project_id for each in listed],
         users=[each.user_id for each in listed],
         sequences=[each.session for each in listed],
-        agents=list(keys.values()),
         of_metadata=metadata,
         **viewer_arguments(viewer, now, superseded=False),
     )
@@ -59,3 +60,17 @@ async def outlines(
     for number, *fields in rows:
         found.setdefault(listed[number - 1], []).append(OutlinedTurn(*fields))
     return found
+
+
+async def _used_by_others(
+    tx: Tx, keys: Mapping[ConversationKey, AgentId | None]
+) -> list[ConversationKey]:
+    listed = list(keys)
+    rows = await tx.fetch(
+        SQL.used_by_others,
+        in_projects=[each.project_id for each in listed],
+        users=[each.user_id for each in listed],
+        sequences=[each.session for each in listed],
+        agents=list(keys.values()),
+    )
+    return [listed[row["number"] - 1] for row in rows]

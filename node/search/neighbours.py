@@ -38,7 +38,7 @@ async def with_neighbours(
     """
     if not any(is_ordered(hit.memory) for hit in found.hits):
         return found
-    return await context.db.read(_read_neighbours, context, query, found, distance)
+    return await context.db.read_committed(_read_neighbours, context, query, found, distance)
 
 
 async def _read_neighbours(

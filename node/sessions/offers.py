@@ -23,11 +23,9 @@ from node.sessions.small_talk import is_pleasantry, is_trace
 from node.sessions.team_turns import (
     Team,
     TurnHit,
-    are_shared_turns,
     combined_score,
-    find_labels,
-    hours_of,
 )
+from node.sessions.turn_labels import are_shared_turns, find_labels, hours_of
 from node.sessions.values import Values
 from storage.conversations import conversation_key
 from storage.filters import Filters

@@ -23,14 +23,16 @@ from node.sessions.team_turns import (
     Team,
     TeamRequest,
     TurnColumns,
-    are_shared_turns,
     choose_turns,
+    with_records,
+)
+from node.sessions.turn_labels import (
+    are_shared_turns,
     find_labels,
     hours_of,
     joint_hours,
     label_of,
     labels_of,
-    with_records,
 )
 from storage import row_table
 from storage.conversations import ConversationKey

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -19,15 +19,12 @@ from numpy.typing import NDArray
 from node.search.hits import RecallHit
 from node.sessions.candidates import Mask, Places, id_of, places_in
 from node.sessions.packing import Conversation
-from storage.conversations import LONGEST_SILENCE_MS, TURN, ConversationKey, conversation_key
-from storage.filter_columns import AGENT, HAS_USER, IS_GLOBAL, SEQUENCE, SOURCE_TYPE
+from node.sessions.turn_labels import Labels, Rows, label_of, labels_of
+from storage.conversations import LONGEST_SILENCE_MS, ConversationKey, conversation_key
+from storage.filter_columns import AGENT
 from storage.model import NO_DETAILS, AgentId, MemoryId, Resident
 from storage.row_table import OWN_WORDS
 from storage.text.traits import LENGTH
-
-Rows: TypeAlias = Mapping[str, NDArray[Any]]
-"""Columns of `storage/row_table.py`, by name."""
-Labels: TypeAlias = NDArray[np.uint64]
 
 ROW_NAMES: Final = ("created", "sequences", "positions", "traits", "kinds", "authors", "sources")
 """The columns that `TurnColumns` has."""
@@ -43,7 +40,9 @@ MIN_SHARE_OF_PERSON: Final = 1 / 4
 """In a chat, the person has at least this share of the turns."""
 MAX_TURNS: Final = 60
 MAX_CHARS: Final = 25_000
-"""The most that is read of a conversation besides its hits."""
+"""About the most that is read of a conversation besides its hits."""
+MAX_COUNTED_CHARS: Final = MAX_CHARS // 5
+"""A longer turn counts as this long, so that a huge ending leaves room for the replies to hits."""
 MAX_HIT_CHARS: Final = 120_000
 """Further hits are left out when the better ones have this many characters."""
 
@@ -137,48 +136,6 @@ def combined_score(shares: Iterable[float]) -> float:
     """What some hits are worth together."""
     ordered = sorted(shares, reverse=True)
     return sum(share * HIT_DECAY**rank for rank, share in enumerate(ordered))
-
-
-def are_shared_turns(kinds: Labels) -> Mask:
-    """Which values of the column `kinds` are those of shared turns."""
-    return SOURCE_TYPE.one_of([TURN]).among(kinds) & IS_GLOBAL.one_of([True]).among(kinds)
-
-
-def labels_of(rows: Rows) -> Labels:
-    """For each row, a hash of its session's key and of whether it is the user's."""
-    return SEQUENCE.of(rows["sources"]) | (HAS_USER.of(rows["kinds"]) > 0).astype(np.uint64)
-
-
-def hours_of(rows: Rows) -> Labels:
-    """For each row, its label together with its hour by the clock.
-
-    Turns with the same value have no long silence between them, so they are in one conversation.
-    """
-    hours = (rows["created"] // LONGEST_SILENCE_MS).astype(np.uint32)
-    return labels_of(rows) | (hours << 1).astype(np.uint64)
-
-
-def label_of(key: ConversationKey) -> int:
-    """The value in `labels_of` for the turns under a key."""
-    return SEQUENCE.packed(key.session) | (key.user_id is not None)
-
-
-def find_labels(labels: Labels, wanted: Labels) -> tuple[Mask, Places]:
-    """Which labels are among the ascending `wanted` ones, and at which index."""
-    if not len(wanted):
-        return np.zeros(len(labels), np.bool_), np.zeros(len(labels), np.intp)
-    nearest = np.minimum(wanted.searchsorted(labels), len(wanted) - 1)
-    return wanted[nearest] == labels, nearest
-
-
-def joint_hours(hours: Labels, authors: Labels, is_history: Mask) -> Labels:
-    """Those hours of the marked turns in which more than one agent has turns."""
-    agents = AGENT.of(authors)
-    wanted, first = np.unique(hours[is_history], return_index=True)
-    is_wanted, index = find_labels(hours, wanted)
-    index = index[is_wanted]
-    is_of_another = agents[is_wanted] != agents[is_history][first][index]
-    return wanted.take(np.unique(index[is_of_another]))
 
 
 class _Found(NamedTuple):
@@ -316,8 +273,8 @@ def _other_turns(columns: TurnColumns, conversation: _Found, lengths: Places) ->
     promise[list(conversation.hits)] = -1  # they are read anyway
     promise[0] = promise[-LAST_TURNS:] = np.inf
     best = promise.argsort(kind="stable")[::-1][:MAX_TURNS]  # of equal ones, the latest first
-    chars_before = lengths[best].cumsum() - lengths[best]
-    chosen: Places = best[(chars_before < MAX_CHARS) | (promise[best] == np.inf)]
+    counted = np.minimum(lengths[best], MAX_COUNTED_CHARS)
+    chosen: Places = best[counted.cumsum() - counted < MAX_CHARS]
     return chosen
 
 

@@ -136,6 +136,13 @@ async def test_a_claim_in_the_middle_of_a_long_run_comes_with_its_objection(team
     assert f"{CLAIM}\n- agent checker: {objection}" in await context(team, SNOW, max_tokens=300)
 
 
+async def test_a_huge_last_turn_does_not_hide_an_objection(team):
+    log = "".join(f"Line {number} of the build log is fine.\n" for number in range(1_500))
+    await work(team, [*chatter(4), ("coder", CLAIM), ("checker", OBJECTION), *chatter(4)])
+    await say(team, "coder", log)
+    assert OBJECTION in await context(team, SNOW)
+
+
 async def test_runs_at_the_same_time_are_not_mixed(team):
     for agent, text in RUN:
         for session in ("first", "second"):

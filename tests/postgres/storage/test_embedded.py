@@ -273,13 +273,13 @@ def test_a_server_left_behind_is_stopped_not_joined(
 ) -> None:
     monkeypatch.setattr(embedded, "PROC", Path(proc))
     process, shell = node
-    left = embedded._occupants(folder / "pg")
-    assert left
+    postmaster = int((folder / "pg" / "postmaster.pid").read_text().split()[0])
     (watcher,) = [pid for pid, name in children(shell).items() if name == "sh"]
     for pid in (watcher, shell, process.pid):
         os.kill(pid, signal.SIGKILL)
     process.wait(BOUND)
-    assert embedded._occupants(folder / "pg") == left
+    left = embedded._occupants(folder / "pg")  # the server may still be starting its workers
+    assert postmaster in left
     monkeypatch.setattr(embedded, "LEFTOVER_TIMEOUT", 0.05)
     with run_embedded(folder / "pg", folder / "pg.log", SETTINGS):
         assert set(left).isdisjoint(embedded._occupants(folder / "pg"))

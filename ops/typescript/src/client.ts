@@ -4,7 +4,7 @@ import { actingUser } from "./conversation.js";
 import { InvalidArgument } from "./errors.js";
 import { ROUTES } from "./generated/routes.js";
 import type * as types from "./generated/types.js";
-import { Project, unlessAbsent } from "./project.js";
+import { Project as ProjectOf, unlessAbsent } from "./project.js";
 import { type CallOptions, type Fields, present, request, type Route } from "./request.js";
 import { type Target, Transport } from "./transport.js";
 
@@ -28,6 +28,10 @@ export type Options<T, Taken extends keyof T = never> = Omit<T, Taken> & CallOpt
 
 /** A text, or the content parts of a message. */
 export type Prompt = string | readonly (string | object)[] | null;
+
+/** A team of agents that share their memories; `project` and `join` return it. */
+export type Project = ProjectOf<Mnemesh>;
+export const Project = ProjectOf<Mnemesh>;
 
 /** The client of a node, for one agent. It needs no closing, and calls may run concurrently. */
 export class Mnemesh {

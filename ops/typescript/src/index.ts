@@ -1,9 +1,8 @@
-export { Mnemesh } from "./client.js";
+export { Mnemesh, Project } from "./client.js";
 export type { ClientOptions, Options, Prompt } from "./client.js";
 export { conversation, currentConversation, withoutUser } from "./conversation.js";
 export type { Conversation } from "./conversation.js";
 export { ClientError, InvalidArgument, NodeUnavailable, ProtocolError, Refused } from "./errors.js";
-export { Project } from "./project.js";
 export type { AgentOptions, InviteOptions, ProjectErasureOptions } from "./project.js";
 export type { CallOptions } from "./request.js";
 export * from "./generated/types.js";

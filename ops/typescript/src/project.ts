@@ -1,5 +1,4 @@
 // A project as a team: its agents on this node, tickets for further nodes, and its users.
-import type { Mnemesh } from "./client.js";
 import { InvalidArgument, Refused } from "./errors.js";
 import type * as types from "./generated/types.js";
 import { type CallOptions, present } from "./request.js";
@@ -24,14 +23,14 @@ export type ProjectErasureOptions = CallOptions &
   Omit<types.EraseUserFields, "user_id" | "agent_id" | "project" | "all_agents">;
 
 /** A team of agents that share their memories; `project` and `join` return it. */
-export class Project {
+export class Project<Client> {
   readonly name: string;
   /** A UUID, the same on every node. */
   readonly id: string;
   readonly #api: types.Api;
-  readonly #clientOf: (agentId: string) => Mnemesh;
+  readonly #clientOf: (agentId: string) => Client;
 
-  constructor(api: types.Api, info: types.ProjectInfo, clientOf: (agentId: string) => Mnemesh) {
+  constructor(api: types.Api, info: types.ProjectInfo, clientOf: (agentId: string) => Client) {
     this.name = info.name;
     this.id = info.id;
     this.#api = api;
@@ -42,7 +41,7 @@ export class Project {
    * A client for the agent with this name, which reads its colleagues and shares with them. The agent is created
    * on this node if it does not exist, and starts again if it has retired. One of another project is refused.
    */
-  async agent(name: string, options: AgentOptions = {}): Promise<Mnemesh> {
+  async agent(name: string, options: AgentOptions = {}): Promise<Client> {
     if (typeof options !== "object") throw new InvalidArgument("expected options, such as { description }");
     const { description, signal, ...others } = options;
     for (const each in others) throw new InvalidArgument(`unknown option: ${each}`);

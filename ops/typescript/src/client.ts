@@ -2,11 +2,12 @@ import { environment, workspaceNode } from "#local";
 
 import { actingUser } from "./conversation.js";
 import { InvalidArgument } from "./errors.js";
-import { ROUTES } from "./generated/routes.js";
+import { ROUTES, WATCH_ROUTE } from "./generated/routes.js";
 import type * as types from "./generated/types.js";
 import { Project as ProjectOf, unlessAbsent } from "./project.js";
 import { type CallOptions, type Fields, present, request, type Route } from "./request.js";
 import { type Target, Transport } from "./transport.js";
+import { type Delivery, type RemovalNotice, Watch, type WatchOptions } from "./watch.js";
 
 export interface ClientOptions {
   /** The node's address, or those of several of its processes. Default: MNEMESH_URL, else the workspace's node. */
@@ -111,6 +112,21 @@ export class Mnemesh {
   /** Searches memories; `results` has the best match first. */
   async recall(query: string, { signal, ...fields }: Options<types.RecallFields, "query"> = {}) {
     return this.api.recall({ ...fields, query }, { signal });
+  }
+
+  /**
+   * The memories that other agents share, as they arrive: `for await (const { memory } of client.watch())`.
+   * The agent's interests choose them, unless you give `about`, filters or `everything`.
+   */
+  watch(options?: WatchOptions & { removals?: false | undefined }): Watch<Delivery>;
+  /** With `removals`, the watch also says when a memory is removed. Such a notice has no `memory`. */
+  watch(options: WatchOptions): Watch<Delivery | RemovalNotice>;
+  watch(options: WatchOptions = {}): Watch<Delivery | RemovalNotice> {
+    if (typeof options !== "object" || options === null) {
+      throw new InvalidArgument("expected options, such as { about }");
+    }
+    const { signal, ...fields } = options;
+    return new Watch(this.#transport, this.#completed("watch", WATCH_ROUTE, fields), signal);
   }
 
   /** Permanently deletes memories on every node. */

@@ -5,4 +5,5 @@ export type { Conversation } from "./conversation.js";
 export { ClientError, InvalidArgument, NodeUnavailable, ProtocolError, Refused } from "./errors.js";
 export type { AgentOptions, InviteOptions, ProjectErasureOptions } from "./project.js";
 export type { CallOptions } from "./request.js";
+export type { Delivery, RemovalNotice, Seq, Watch, WatchOptions } from "./watch.js";
 export * from "./generated/types.js";

@@ -3,13 +3,14 @@
 // A repeatable request is sent again after a lost answer, or while the node is starting, stopping
 // or without its database. Any other request is sent again only if it certainly had no effect.
 // All attempts of a call carry the node's time from before the first, so a late one cannot undo a removal.
-import { NodeUnavailable, ProtocolError, Refused } from "./errors.js";
+import { type ClientError, NodeUnavailable, ProtocolError, Refused } from "./errors.js";
 import { LATE_WRITE, MAX_RESTARTS, NOT_ACTIVE, TIME_HEADER, TRANSIENT } from "./generated/routes.js";
 import type { ErrorBody } from "./generated/types.js";
 import { NDJSON, type Request } from "./request.js";
+import { sleep, within } from "./signals.js";
 
-const MIN_PAUSE_MS = 50;
-const MAX_PAUSE_MS = 500;
+export const MIN_PAUSE_MS = 50;
+export const MAX_PAUSE_MS = 500;
 /** While a request waits, the process is probed at this interval and must answer within `limit`. */
 const WATCH = { alone: { every: 30_000, limit: 60_000 }, several: { every: 1_000, limit: 3_000 } };
 const READY_MS = 3_000;
@@ -49,8 +50,9 @@ export interface Target {
 class AnswerLost extends NodeUnavailable {}
 
 export class Transport {
+  /** How long a call waits for a node that is unreachable or not ready. */
+  readonly timeoutMs: number;
   readonly #locate: () => Target;
-  readonly #timeoutMs: number;
   readonly #fetch: typeof fetch;
   /** The address that was last found ready. */
   #current: string | undefined;
@@ -59,7 +61,7 @@ export class Transport {
 
   constructor(locate: () => Target, timeoutMs: number, send: typeof fetch | undefined) {
     this.#locate = locate;
-    this.#timeoutMs = timeoutMs;
+    this.timeoutMs = timeoutMs;
     this.#fetch = (url, options) => (send ? send(url, options) : fetch(url, { ...options, ...PATIENT }));
   }
 
@@ -72,9 +74,7 @@ export class Transport {
       signal?.throwIfAborted();
       try {
         const { urls, token } = this.#locate();
-        // A request that cannot be repeated has one attempt, so it waits until the node is ready.
-        const known = urls.length === 1 && request.isRepeatable ? urls[0] : this.#current;
-        const url = known && urls.includes(known) ? known : (this.#current = await this.#firstReady(urls, signal));
+        const url = this.#knownAddress(urls, request) ?? (this.#current = await this.#firstReady(urls, signal));
         if (!mayBeStored) seen = this.#nodeTime;
         return await this.#once(url, token, seen, request, urls.length > 1, signal);
       } catch (error) {
@@ -92,11 +92,49 @@ export class Transport {
           }
           if (isTransient && error.code !== NOT_ACTIVE) throw error;
         }
-        deadline ??= performance.now() + this.#timeoutMs;
+        deadline ??= performance.now() + this.timeoutMs;
         if (performance.now() + pause > deadline) throw error;
       }
       await sleep(pause * (0.5 + Math.random() / 2), signal);
     }
+  }
+
+  /**
+   * The chunks of an endless answer, from one attempt. It throws NodeUnavailable when the answer ends.
+   * The caller closes the connection by aborting `connection`, and must do so after an error too.
+   */
+  async *stream(request: Request, connection: AbortController): AsyncGenerator<Uint8Array, never> {
+    const { signal } = connection;
+    try {
+      const { urls, token } = this.#locate();
+      const url = this.#knownAddress(urls, request) ?? (this.#current = await this.#firstReady(urls, signal));
+      const failed = (cause: unknown): never => {
+        throw connectionError(url, signal.aborted ? signal.reason : cause);
+      };
+      this.#watch(url, urls.length > 1 ? WATCH.several : WATCH.alone, signal).catch((error) => connection.abort(error));
+      const headers: Record<string, string> = token ? { Authorization: `Bearer ${token}` } : {};
+      const response = await this.#respond(url + request.path, { headers, signal }).catch(failed);
+      if (!response.ok || !response.body) throw statusError(url, response.status, await response.text().catch(failed));
+      if (!response.headers.get("Content-Type")?.startsWith(request.route.answer)) {
+        throw new ProtocolError(`the server at ${url} did not answer with JSON lines; is it a mnemesh node?`);
+      }
+      const reader = response.body.getReader();
+      for (;;) {
+        const { done, value } = await reader.read().catch(failed);
+        if (done) throw new AnswerLost(`the node at ${url} closed the connection`);
+        yield value;
+      }
+    } catch (error) {
+      this.#current = undefined;
+      throw error;
+    }
+  }
+
+  /** The address that a request can use without asking which one is ready. */
+  #knownAddress(urls: string[], request: Request): string | undefined {
+    // A request that cannot be repeated has one attempt, so it waits until the node is ready.
+    const known = urls.length === 1 && request.isRepeatable ? urls[0] : this.#current;
+    return known && urls.includes(known) ? known : undefined;
   }
 
   async #once(
@@ -116,22 +154,10 @@ export class Transport {
       try {
         return await this.#exchange(url + path, { method: route.method, headers, body, signal: call.signal });
       } catch (cause) {
-        const reason = reasonOf(cause);
-        if (/CERT|LEAF_SIGNATURE|WRONG_VERSION/.test(reason)) {
-          throw new ProtocolError(`the TLS handshake with ${url} failed: ${reason}`, { cause });
-        }
-        if (UNSENT.includes(reason)) {
-          throw new NodeUnavailable(`no node is responding at ${url}: ${reason}`, { cause });
-        }
-        throw new AnswerLost(`the connection to ${url} was lost: ${reason}`, { cause });
+        throw connectionError(url, cause);
       }
     });
-    if (status < 200 || status >= 300) {
-      const problem = errorBody(text);
-      if (problem) throw new Refused(status, problem);
-      if (GATEWAY.includes(status)) throw new AnswerLost(`the proxy at ${url} answered ${status}`);
-      throw new ProtocolError(`the server at ${url} answered ${status}, and not as a mnemesh node does`);
-    }
+    if (status < 200 || status >= 300) throw statusError(url, status, text);
     if (route.answer === "application/zip") return bytes;
     try {
       if (route.answer === NDJSON) return text.split("\n").filter(Boolean).map((line) => JSON.parse(line));
@@ -175,47 +201,35 @@ export class Transport {
   }
 
   async #exchange(url: string, options: RequestInit): Promise<{ status: number; text: string; bytes: Uint8Array }> {
-    // A redirect would send memories to an address that the caller did not choose.
-    const response = await this.#fetch(url, { ...options, redirect: "manual" });
-    this.#nodeTime = response.headers.get(TIME_HEADER) ?? this.#nodeTime;
+    const response = await this.#respond(url, options);
     const bytes = new Uint8Array(await response.arrayBuffer());
     return { status: response.status, text: new TextDecoder().decode(bytes), bytes };
   }
-}
 
-/** What each signal aborts. They share one listener, since Node.js warns of more than ten. */
-const followers = new WeakMap<AbortSignal, Set<AbortController>>();
-
-function abortFollowers(this: AbortSignal): void {
-  for (const each of followers.get(this) ?? []) each.abort(this.reason);
-}
-
-/** Runs `work` with a controller that is aborted with `outer`, and when the work ends. */
-async function within<T>(outer: AbortSignal | undefined, work: (inner: AbortController) => Promise<T>) {
-  outer?.throwIfAborted();
-  const inner = new AbortController();
-  const following = (outer && followers.get(outer)) ?? new Set();
-  if (outer) followers.set(outer, following.add(inner));
-  outer?.addEventListener("abort", abortFollowers); // adding it again has no effect
-  try {
-    return await work(inner);
-  } finally {
-    following.delete(inner);
-    if (!following.size) outer?.removeEventListener("abort", abortFollowers);
-    inner.abort();
+  async #respond(url: string, options: RequestInit): Promise<Response> {
+    // A redirect would send memories to an address that the caller did not choose.
+    const response = await this.#fetch(url, { ...options, redirect: "manual" });
+    this.#nodeTime = response.headers.get(TIME_HEADER) ?? this.#nodeTime;
+    return response;
   }
 }
 
-function sleep(ms: number, outer: AbortSignal | undefined): Promise<void> {
-  return within(outer, ({ signal }) =>
-    new Promise<void>((resolve, reject) => {
-      const timer = setTimeout(resolve, ms);
-      signal.addEventListener("abort", () => {
-        clearTimeout(timer);
-        reject(signal.reason);
-      });
-    }),
-  );
+/** The error for a request whose connection failed. */
+function connectionError(url: string, cause: unknown): ClientError {
+  const reason = reasonOf(cause);
+  if (/CERT|LEAF_SIGNATURE|WRONG_VERSION/.test(reason)) {
+    return new ProtocolError(`the TLS handshake with ${url} failed: ${reason}`, { cause });
+  }
+  if (UNSENT.includes(reason)) return new NodeUnavailable(`no node is responding at ${url}: ${reason}`, { cause });
+  return new AnswerLost(`the connection to ${url} was lost: ${reason}`, { cause });
+}
+
+/** The error for an answer whose status is not a success. */
+function statusError(url: string, status: number, text: string): ClientError {
+  const problem = errorBody(text);
+  if (problem) return new Refused(status, problem);
+  if (GATEWAY.includes(status)) return new AnswerLost(`the proxy at ${url} answered ${status}`);
+  return new ProtocolError(`the server at ${url} answered ${status}, and not as a mnemesh node does`);
 }
 
 function errorBody(text: string): ErrorBody | undefined {

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Final, TypeAlias
 
-from storage.model import EPOCH, AgentId, AgentProfile, Memory, MemoryId, ProjectId
+from storage.model import EPOCH, ITEM, AgentId, AgentProfile, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.users import UserId
@@ -22,7 +22,10 @@ START: Final[EventSortKey] = (EPOCH, 0)
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """An event of a memory; texts and reason are None once it is deleted permanently."""
+    """An event of a memory; texts and reason are None once it is deleted permanently.
+
+    The events of an item never have texts, since its earlier values are not kept.
+    """
 
     number: int
     """Its index among the memory's events with the same time, from 1."""
@@ -56,7 +59,10 @@ async def record(
     reason: str | None = None,
     metadata: dict[str, Any] | None = None,
 ) -> None:
-    """Append an event."""
+    """Append an event; that of an item has no texts."""
+    if memory.source_type == ITEM:
+        old_content = None
+        new_content = None
     if event in ("deleted", "recovered"):
         tx.log_deletion(event, [memory.id])
     await tx.execute(
@@ -78,7 +84,7 @@ async def record(
 async def record_deletions(
     tx: Tx, ids: Sequence[MemoryId], *, now: datetime, changed_by: str, reason: str | None
 ) -> None:
-    """Append a `deleted` event with the text of each memory, in one statement."""
+    """Append a `deleted` event for each memory in one statement, with its text unless an item's."""
     tx.log_deletion("deleted", list(ids))
     await tx.execute(
         SQL.insert_deletions, ids=list(ids), changed_by=changed_by, reason=reason, created_at=now

@@ -36,6 +36,6 @@ added AS (
     FROM inserted WHERE vector IS NOT NULL
 ), events AS (
     INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, new_content, changed_by, created_at)
-    SELECT id, agent_id, project_id, user_id, 'created', coalesce(original, content), updated_by, updated_at
+    SELECT id, agent_id, project_id, user_id, 'created', {history_text}, updated_by, updated_at
     FROM inserted WHERE :with_events::boolean
 ), {store_diffs}

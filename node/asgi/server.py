@@ -68,10 +68,11 @@ async def serve(
 
         async with trio.open_nursery() as nursery:
             try:
-                if not on_first_use:
-                    await load()
+                # Whoever gets an answer finds the credential, and so does whoever finds the URL.
                 for file, text in announced.items():
                     _write_atomically(file, text)
+                if not on_first_use:
+                    await load()
                 task_status.started(url)
                 if on_first_use:
                     await trio.lowlevel.wait_readable(listener)

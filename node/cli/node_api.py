@@ -12,9 +12,9 @@ import os
 import re
 import ssl
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
 from typing import Any, Concatenate, Final, ParamSpec, TypeAlias
 from urllib.parse import quote
@@ -70,7 +70,8 @@ class Node:
 
     `url` may have the addresses of several processes of the node, separated by commas.
     `certificate` pins the node's certificate (PEM); without it, normal HTTPS verification applies.
-    `unreachable` is the exit code for a node that does not answer.
+    `unreachable` is the exit code for a node that does not answer. `read_credential` gives the
+    node's current local credential, which replaces a token that the node refuses.
     """
 
     def __init__(
@@ -80,6 +81,7 @@ class Node:
         *,
         unreachable: int = UNREACHABLE,
         certificate: str | None = None,
+        read_credential: Callable[[], str | None] | None = None,
     ) -> None:
         headers = {"Authorization": f"Bearer {token}"} if token else {}
         self._urls = urls = url.split(",")
@@ -95,6 +97,7 @@ class Node:
             self._client = httpx.Client(
                 base_url=urls[0],
                 headers=headers,
+                auth=None if read_credential is None else _LocalCredential(read_credential),
                 timeout=TIMEOUT_S,
                 trust_env=False,
                 verify=trust,
@@ -246,6 +249,29 @@ class Node:
         )
 
 
+class _LocalCredential(httpx.Auth):
+    """Repeats a refused request if the node has a new credential, as it does after each start."""
+
+    def __init__(self, read_credential: Callable[[], str | None]) -> None:
+        self._read_credential = read_credential
+        self._renewed: str | None = None
+
+    def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
+        if self._renewed is not None:
+            request.headers["Authorization"] = self._renewed
+        response = yield request
+        if response.status_code != httpx.codes.UNAUTHORIZED:
+            return
+        credential = self._read_credential()
+        header = f"Bearer {credential}"
+        if credential is None or header == request.headers.get("Authorization"):
+            return
+        self._renewed = header
+        if isinstance(request.stream, httpx.ByteStream):  # any other body can be read only once
+            request.headers["Authorization"] = header
+            yield request
+
+
 class NoAnswer(Failure):
     """The node did not answer in time; it may have done what was asked."""
 
@@ -315,7 +341,8 @@ def open_node(
 
     Waits up to `timeout_s` seconds for a starting node to publish its address in the workspace. The
     default port is used only if no option or environment variable names a workspace. Without a
-    token the workspace's credential file is used, but only for the published address.
+    token the workspace's credential file is used, but only for the published address, and it is
+    read again if the node refuses it.
     """
     context = click.get_current_context(silent=True)
     unreachable = ERASURE_UNREACHABLE if is_erasure_command(context) else UNREACHABLE
@@ -327,13 +354,15 @@ def open_node(
     if not address and published is None and is_named:
         raise Failure(_not_running_text(workspace), unreachable)
     address = base_urls(address or published or DEFAULT_URL)
+    read_credential = None if token else partial(_credential_for, workspace, address)
     if address != published:
-        return Node(address, token, unreachable=unreachable)
+        return Node(address, token, unreachable=unreachable, read_credential=read_credential)
     node = Node(
         address,
         token or _read_daemon_file(workspace, workspace.credential),
         unreachable=unreachable,
         certificate=_read_daemon_file(workspace, workspace.url_certificate),
+        read_credential=read_credential,
     )
     node.restart_notice = restart_notice(str(workspace.daemon), VERSION)
     if node.restart_notice and context is not None and not context.meta.get(WARNED):
@@ -403,6 +432,13 @@ def _read_daemon_file(workspace: Workspace, file: Path) -> str | None:
             return opened.read(MAX_DAEMON_FILE).strip() or None
     except (OSError, UnicodeDecodeError):
         return None
+
+
+def _credential_for(workspace: Workspace, address: str) -> str | None:
+    """The local credential, if the workspace's running node has published this address."""
+    if _address_of(workspace, 0) != address:
+        return None
+    return _read_daemon_file(workspace, workspace.credential)
 
 
 def _address_of(workspace: Workspace, timeout_s: float) -> str | None:

@@ -221,7 +221,8 @@ class Workspace(msgspec.Struct, frozen=True):
     def lock(self) -> Iterator[None]:
         """Lock the workspace until the block or the process ends; call `prepare` before.
 
-        Removes an old pid file. Raises WorkspaceInUse with the pid of the other process.
+        Removes the pid, address and credential that a killed node has left, since clients take
+        them for those of the lock's holder. Raises WorkspaceInUse with the other process's pid.
         """
         try:
             descriptor = os.open(self.lock_file, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
@@ -233,7 +234,9 @@ class Workspace(msgspec.Struct, frozen=True):
                 raise WorkspaceInUse(
                     f"workspace is in use by pid {pid if pid else 'unknown'}: {self.root}"
                 )
-            self.pid_file.unlink(missing_ok=True)
+            published = (self.url_file, self.bound_url_file, self.credential, self.url_certificate)
+            for file in (self.pid_file, *published):
+                file.unlink(missing_ok=True)
             os.ftruncate(descriptor, 0)
             os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
             try:

@@ -153,8 +153,8 @@ async def served(edge: Edge, nursery: trio.Nursery) -> AsyncIterator[Edge]:
     """The same on a real socket, with the loop that drives erasures; see `Edge.url`."""
     edge.configure(network={"port": 0})
     await nursery.start(driver.run, edge.services.erasure)
-    edge.url = await nursery.start(server.serve, edge.services)
     with edge.services.workspace.lock():
+        edge.url = await nursery.start(server.serve, edge.services)
         yield edge
 
 

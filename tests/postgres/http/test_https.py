@@ -30,14 +30,14 @@ async def test_the_command_line_trusts_the_certificate_of_its_own_node(
     """A name of this machine does not have to be in the certificate."""
     make_certificate(edge.services.workspace.root)
     edge.configure(network={"port": 0, "tls": TLS})
-    edge.url = await nursery.start(server.serve, edge.services)
-    assert edge.url.startswith("https://127.0.0.1:")
 
     def status() -> tuple[int, str]:
         done = CliRunner(env=edge.environment).invoke(cli, ["status"])
         return done.exit_code, done.output
 
     with edge.services.workspace.lock():
+        edge.url = await nursery.start(server.serve, edge.services)
+        assert edge.url.startswith("https://127.0.0.1:")
         code, text = await trio.to_thread.run_sync(status)
     assert (code, "resident" in text) == (0, True), text
     async with httpx.AsyncClient(timeout=60) as stranger:

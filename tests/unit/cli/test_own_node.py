@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
+import httpx
 import pytest
 
+from mnemesh import hook
 from node.cli import node_api
 from node.cli.command_group import Failure
 from node.process.workspace import Workspace
@@ -14,13 +16,31 @@ from node.process.workspace import Workspace
 PUBLISHED = "http://127.0.0.1:3999"
 
 
+def publish(workspace: Workspace, credential: str, url: str = PUBLISHED) -> None:
+    workspace.credential.write_text(f"{credential}\n")
+    workspace.url_file.write_text(f"{url}\n")
+
+
+def accept_only(monkeypatch: pytest.MonkeyPatch, credential: str) -> list[str | None]:
+    """Answer requests as a node with this credential does; returns the tokens that were sent."""
+    sent: list[str | None] = []
+
+    def handle(_: httpx.HTTPTransport, request: httpx.Request) -> httpx.Response:
+        sent.append(request.headers.get("authorization", "").removeprefix("Bearer ") or None)
+        if sent[-1] == credential:
+            return httpx.Response(200, json={})
+        return httpx.Response(401, json={"error": "malformed token"})
+
+    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", handle)
+    return sent
+
+
 @pytest.fixture
 def killed(tmp_path: Path) -> Workspace:
     """The workspace of a node that ended without removing its files."""
     workspace = Workspace(tmp_path / "ws")
     workspace.prepare()
-    workspace.url_file.write_text(f"{PUBLISHED}\n")
-    workspace.credential.write_text("secret\n")
+    publish(workspace, "secret")
     return workspace
 
 
@@ -28,6 +48,7 @@ def killed(tmp_path: Path) -> Workspace:
 def workspace(killed: Workspace) -> Iterator[Workspace]:
     """The workspace of a running node."""
     with killed.lock():
+        publish(killed, "secret")
         yield killed
 
 
@@ -56,3 +77,47 @@ def test_the_local_credential_goes_to_its_own_node_alone(
     """Another program may listen under any other address."""
     node = node_api.open_node(str(workspace.root), url, token)
     assert (node.url, node.token) == ((url or PUBLISHED).rstrip("/"), sent)
+
+
+def test_a_node_that_starts_after_a_crash_is_awaited_until_it_has_its_new_credential(
+    killed: Workspace, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(node_api.time, "sleep", lambda _: publish(killed, "new"))
+    with killed.lock():
+        assert hook.ask_workspace(str(killed.root), {}, 0.0) == {"error": "the node is starting"}
+        assert node_api.open_node(str(killed.root), None, None).token == "new"
+
+
+def test_a_command_that_outlasts_a_restart_reads_the_new_credential(
+    workspace: Workspace, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent = accept_only(monkeypatch, "new")
+    node = node_api.open_node(str(workspace.root), None, None)
+    publish(workspace, "new")
+    assert node.post("/api/memory/recall", {"query": "ships"}) == {}
+    with node.stream_request("GET", "/api/memory/watch") as lines:
+        assert [*lines] == ["{}"]
+    assert sent == ["secret", "new", "new"]
+
+
+def test_a_command_with_the_url_of_a_starting_node_finds_its_credential_later(
+    killed: Workspace, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent = accept_only(monkeypatch, "new")
+    with killed.lock():
+        node = node_api.open_node(str(killed.root), PUBLISHED, None)
+        publish(killed, "new")
+        assert node.get("/api/status") == {}
+    assert sent == [None, "new"]
+
+
+@pytest.mark.parametrize(("token", "url"), [("mine", PUBLISHED), (None, "http://127.0.0.1:3998")])
+def test_a_new_credential_replaces_no_given_token_and_goes_to_no_former_address(
+    workspace: Workspace, monkeypatch: pytest.MonkeyPatch, token: str | None, url: str
+) -> None:
+    sent = accept_only(monkeypatch, "new")
+    node = node_api.open_node(str(workspace.root), None, token)
+    publish(workspace, "new", url)
+    with pytest.raises(Failure, match="malformed token"):
+        node.get("/api/status")
+    assert sent == [token or "secret"]

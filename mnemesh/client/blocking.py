@@ -141,7 +141,8 @@ class BlockingClient(BlockingCalls):
         """See `Client.watch`. Returns an iterator; close it to unsubscribe.
 
         The iteration stops after `idle_s` seconds without a delivery; iterating again continues it.
-        None: it never stops.
+        None: it never stops. If a busy consumer makes the client ask the node for deliveries,
+        the node has at least 0.25 s to answer.
         """
         request = watch_request(after, credit, about, filters, everything=everything)
         wait_s = math.inf if idle_s is None else idle_s

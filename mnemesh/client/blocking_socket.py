@@ -68,6 +68,10 @@ class BlockingSocket:
         """Whether the node has closed this idle connection."""
         return bool(self._readable.poll(0))
 
+    def is_empty(self) -> bool:
+        """Whether `receive` has returned all that has arrived."""
+        return not (self._frames or self._buffer.unfinished or self._readable.poll(0))
+
     def exchange(self, frame: bytes) -> messages.Reply:
         """Send a request, and wait for its whole reply."""
         self.send(frame)

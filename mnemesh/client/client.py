@@ -39,6 +39,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Self, cast
 
 import anyio
 import msgspec
+from anyio.lowlevel import checkpoint
 
 from mnemesh.client.address import Addresses, resolve_addresses
 from mnemesh.client.arguments import (
@@ -689,8 +690,12 @@ class Client(ItemCalls, SessionCalls):
         `after`: the `seq` of the last delivery that you processed; save it to resume after a
         restart without gaps and repeats, and pass the same subjects and filters again. 0: all that
         the node keeps, None: only new ones.
-        `credit`: deliveries that may be queued in this process, 1 to 1000. The node keeps the rest
-        for `retention.delivery_retention_d` days; `missed` counts those that it no longer has.
+        `credit`: the most deliveries that may be queued in this process, 1 to 1000; a slow consumer
+        gets fewer. The node keeps the rest for `retention.delivery_retention_d` days; `missed`
+        counts those that it no longer has.
+
+        A delivery that has waited in this process for more than about 0.1 s is read from the node
+        again, so a busy consumer does not get what was erased, forgotten or deleted meanwhile.
         """
         subscription = self._subscribe(
             watch_request(after, credit, about, filters, everything=everything)
@@ -710,9 +715,8 @@ class Client(ItemCalls, SessionCalls):
 class Subscription:
     """Iterates over deliveries by ascending `seq`, also across reconnects.
 
-    After the last received delivery it raises the error that ended it: Refused, as for an erased
-    agent, or NodeUnavailable after the client's `connect_timeout_s`. A new subscription resumes
-    after the last `seq`.
+    It raises the error that ended it: Refused, as for an erased agent, or NodeUnavailable after
+    the client's `connect_timeout_s`. A new subscription resumes after the last `seq`.
     """
 
     def __init__(self, connection: Connection, state: SubscriptionState) -> None:
@@ -722,7 +726,7 @@ class Subscription:
     @property
     def missed(self) -> int:
         """How many deliveries after its start had been purged; a warning is logged too."""
-        return self._state.missed
+        return self._state.inbox.missed
 
     def end(self) -> None:
         """Unsubscribe; a task that waits for the next delivery gets Closed."""
@@ -734,18 +738,22 @@ class Subscription:
             if self._state.error is not None:
                 raise self._state.error
             await self._state.changed.wait()
-        assert self._state.after is not None
-        return self._state.after
+        assert self._state.inbox.after is not None
+        return self._state.inbox.after
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Delivery:
-        while not self._state.arrived:
-            if self._state.error is not None:
-                raise self._state.error
-            await self._state.changed.wait()
-        delivery, more = self._state.take()
-        if more:
-            self._connection.grant_credit(self._state, more)
-        return Delivery(delivery.seq, delivery.memory)
+        state = self._state
+        if state.inbox.has_message:
+            await checkpoint()  # so that credit is sent while a consumer works through the queue
+        state.inbox.begin_wait()
+        while True:
+            self._connection.replenish(state)
+            if state.inbox.has_message:
+                delivery = state.inbox.take()
+                return Delivery(delivery.seq, delivery.memory)
+            if state.error is not None:
+                raise state.error
+            await state.changed.wait()

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections import deque
+import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
@@ -42,7 +42,7 @@ from mnemesh.client.exceptions import (
 )
 from mnemesh.client.pending_request import PendingRequest, pending_request
 from mnemesh.client.repeatable import NOT_ACTIVE, TRANSIENT
-from mnemesh.client.watching import refusal_of, report_gap
+from mnemesh.client.watching import LISTEN_S, Confirmation, Inbox, Numbered, refusal_of
 from mnemesh.client.wire import messages, request_faults
 from mnemesh.client.wire.codec import (
     HEADER,
@@ -75,7 +75,7 @@ R = TypeVar("R")
 
 
 class SubscriptionState:
-    """A subscription's queued deliveries, position and flow-control credit; survives reconnects.
+    """A subscription's inbox and owner, and the error that ended it; survives reconnects.
 
     `watch` is its first request.
     """
@@ -87,48 +87,27 @@ class SubscriptionState:
         self.users = users
         self.agent = agent
         self.number = watch.id
-        self.after = watch.after
-        self.credit = watch.credit
-        self.missed = 0
-        self.arrived: deque[messages.Delivery] = deque()
+        self.inbox = Inbox(watch)
         self.changed = Event()
         self.error: ClientError | None = None
         self.is_active = False
-        self._consumed = 0
         self._refused_since = 0.0
         self._refused_last = -math.inf
 
     def request(self) -> bytes:
-        """The frame for a new connection: after the last delivery, with the unused credit."""
-        self._consumed = 0
-        free = max(1, self.credit - len(self.arrived))
-        request = msgspec.structs.replace(self.watch, after=self.after, credit=free)
-        return request_frame(request, self.users, self.agent)
+        """The frame that subscribes after the last delivery that was taken."""
+        return request_frame(self.inbox.watch(self.number), self.users, self.agent)
 
-    def activate(self, reply: messages.Watching) -> None:
+    def confirm(self, reply: Confirmation) -> None:
         """Mark the subscription as confirmed by the node."""
         self.is_active = True
-        if self.after is None:
-            self.after = reply.after
-        self.missed = report_gap(reply) or self.missed
+        self.inbox.confirm(reply)
         self.wake()
 
-    def receive(self, delivery: messages.Delivery) -> None:
-        """Queue a delivery; repeated ones are dropped."""
-        if self.after is None or delivery.seq > self.after:
-            self.after = delivery.seq
-            self.arrived.append(delivery)
-            self.wake()
-
-    def take(self) -> tuple[messages.Delivery, int]:
-        """The oldest delivery, and the credit to grant now: 0, or at least half of the total."""
-        delivery = self.arrived.popleft()
-        self._consumed += 1
-        more = 0
-        if self._consumed * 2 >= self.credit:
-            more = self._consumed
-            self._consumed = 0
-        return delivery, more
+    def receive(self, message: Numbered, empty_at: float) -> None:
+        """See `Inbox.receive`."""
+        self.inbox.receive(message, empty_at)
+        self.wake()
 
     def refused_for(self, now: float) -> float:
         """Record a refusal; returns the seconds since the first of the consecutive refusals."""
@@ -230,6 +209,9 @@ class Connection:
         self._welcomed = math.inf
         """Time of the welcome; infinite before it and after a silence timeout."""
         self._last_read = 0.0
+        self._empty_at = -math.inf
+        """When the socket was last known to be empty, by `time.monotonic`."""
+        self._subscribed = Event()
         self._was_refused = False
         """Whether the node has called itself unavailable since the last check."""
         self._tasks: anyio.abc.TaskGroup | None = None
@@ -347,12 +329,29 @@ class Connection:
             raise refusal
         frame = state.request()
         self._subscriptions[state.number] = state
+        self._subscribed.set()
         self._send(frame)
         return state
 
-    def grant_credit(self, state: SubscriptionState, more: int) -> None:
-        """Allow the node to send more deliveries."""
-        self._send(encode(messages.Credit(state.number, more)))
+    def replenish(self, state: SubscriptionState) -> None:
+        """Ask for a subscription's stale deliveries again, or else grant the credit that is due."""
+        if not state.inbox.is_stale():
+            if state.error is None and (more := state.inbox.more_credit()):
+                self._send(encode(messages.Credit(state.number, more)))
+        elif state.error is not None:
+            state.inbox.drop()
+        elif self._version >= messages.REWIND_VERSION:
+            self._send(encode(state.inbox.rewind(state.number)))
+        else:
+            self._subscribe_anew(state)
+
+    def _subscribe_anew(self, state: SubscriptionState) -> None:
+        """Replace a subscription at the node; the new id tells its deliveries from the old ones."""
+        del self._subscriptions[state.number]
+        self._send(encode(messages.Cancel(state.number)))
+        state.number = self._next_id()
+        self._subscriptions[state.number] = state
+        self._send(state.request())
 
     def unsubscribe(self, state: SubscriptionState) -> None:
         """End a subscription; a task that waits for its next delivery gets Closed."""
@@ -377,6 +376,7 @@ class Connection:
                 self._tasks = tasks
                 tasks.start_soon(self._write, stream)
                 tasks.start_soon(self._ping)
+                tasks.start_soon(self._note_empty_socket, link.buffer)
                 if len(self._addresses) > 1:
                     tasks.start_soon(self._watch, link.address)
                 await self._read(stream, link.buffer)
@@ -423,6 +423,21 @@ class Connection:
             self._last_read = anyio.current_time()
             for body in buffer.feed(data):
                 self._receive(read_reply(body))
+
+    async def _note_empty_socket(self, buffer: FrameBuffer) -> None:
+        """Keep `_empty_at` current while there are subscriptions and the event loop runs.
+
+        A loop that runs also reads the socket. The time that counts is when the timer was due,
+        since after a blocked loop this task may get its turn before the one that reads.
+        """
+        while True:
+            while not self._subscriptions:
+                await self._subscribed.wait()
+                self._subscribed = Event()
+            due = time.monotonic() + LISTEN_S
+            await anyio.sleep(LISTEN_S)
+            if not buffer.unfinished:
+                self._empty_at = due
 
     async def _write(self, stream: anyio.abc.ByteStream) -> None:
         while True:
@@ -479,14 +494,14 @@ class Connection:
         if isinstance(reply, messages.Failed) and _is_unavailable(reply):
             self._was_refused = True
         self._answered = True
-        if isinstance(reply, messages.Delivery):
+        if isinstance(reply, Numbered):
             state = self._subscriptions.get(reply.id)
             if state is not None:
-                state.receive(reply)
-        elif isinstance(reply, messages.Watching):
+                state.receive(reply, self._empty_at)
+        elif isinstance(reply, Confirmation):
             state = self._subscriptions.get(reply.id)
             if state is not None:
-                state.activate(reply)
+                state.confirm(reply)
         elif isinstance(reply, messages.Failed) and reply.id in self._subscriptions:
             self._refused(self._subscriptions[reply.id], reply)
         elif isinstance(reply, messages.ResultPart):
@@ -507,6 +522,7 @@ class Connection:
             and self._tasks is not None
             and state.refused_for(anyio.current_time()) < self._timeout
         ):
+            state.inbox.drop()
             self._tasks.start_soon(self._resubscribe, state)
             return
         del self._subscriptions[state.number]

@@ -6,13 +6,12 @@ after a broken connection the subscription resumes behind the last one that it r
 
 from __future__ import annotations
 
+import math
 import os
 import threading
 import time
 from types import TracebackType
-from typing import Self
-
-import msgspec
+from typing import Final, Self
 
 from mnemesh.client.backoff import Backoff
 from mnemesh.client.blocking_route import BlockingRoute
@@ -21,10 +20,13 @@ from mnemesh.client.connection import request_frame
 from mnemesh.client.dialing import is_permanent
 from mnemesh.client.exceptions import ClientError, Closed, ProtocolError
 from mnemesh.client.results import Delivery
-from mnemesh.client.watching import refusal_of, report_gap
+from mnemesh.client.watching import LISTEN_S, Confirmation, Inbox, Numbered, refusal_of
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode
 from mnemesh.client.wire.values import Users
+
+ANSWER_S: Final = 0.25
+"""Seconds that a node has to send what it was just asked for, however short `idle_s` is."""
 
 
 class Deliveries:
@@ -45,12 +47,11 @@ class Deliveries:
         self._route = route
         self._users = users
         self._agent = agent
-        self._request = request
-        self._after = request.after
-        self._credit = request.credit
+        self._inbox = Inbox(request)
         self.missed = 0
         """How many deliveries after its start had been purged; a warning is logged too."""
-        self._used_credit = 0
+        self._empty_at = -math.inf  # when the socket was last seen to be empty
+        self._answer_by = -math.inf  # before that, a silent node does not count as idle
         self._idle_s = idle_s
         self._socket: BlockingSocket | None = None
         self._backoff: Backoff | None = None  # during an outage
@@ -81,6 +82,7 @@ class Deliveries:
             raise Closed("a subscription does not pass through a fork; call `watch` again")
         deadline = time.monotonic() + self._idle_s
         with self._reading:
+            self._inbox.begin_wait()
             while True:
                 try:
                     return self._receive(deadline)
@@ -96,7 +98,7 @@ class Deliveries:
             self._disconnect()
 
     def _subscribe(self) -> BlockingSocket:
-        request = msgspec.structs.replace(self._request, id=REQUEST_ID, after=self._after)
+        request = self._inbox.watch(REQUEST_ID)
         frame = request_frame(request, self._users, self._agent)
         opened = self._route.pool.connect()
         try:
@@ -108,30 +110,59 @@ class Deliveries:
         except BaseException:
             opened.close()
             raise
-        if self._after is None:
-            self._after = reply.after
-        self.missed = report_gap(reply) or self.missed
-        self._used_credit = 0
+        self._inbox.confirm(reply)
+        self.missed = self._inbox.missed
         self._backoff = None
         self._socket = opened
         return opened
 
     def _receive(self, deadline: float) -> Delivery:
         """The next delivery. Raises StopIteration at the deadline."""
-        self._check_open()
-        opened = self._socket or self._subscribe()
-        self._check_open()  # another thread may have closed it while it was connecting
-        if self._used_credit * 2 >= self._credit:
-            opened.send(encode(messages.Credit(REQUEST_ID, self._used_credit)))
-            self._used_credit = 0
-        reply = opened.receive(deadline)
+        while True:
+            self._check_open()
+            opened = self._socket or self._subscribe()
+            self._check_open()  # another thread may have closed it while it was connecting
+            if self._inbox.is_stale():
+                self._ask_again(opened)
+            elif self._inbox.has_message:
+                delivery = self._inbox.take()
+                return Delivery(delivery.seq, delivery.memory)
+            else:
+                self._grant_credit(opened)
+                self._listen(opened, deadline)
+
+    def _ask_again(self, opened: BlockingSocket) -> None:
+        """Drop the deliveries that have arrived, and have the node read them again."""
+        if opened.version >= messages.REWIND_VERSION:
+            opened.send(encode(self._inbox.rewind(REQUEST_ID)))
+            return
+        self._disconnect()
+        self._subscribe()
+        self._answer_by = time.monotonic() + ANSWER_S
+
+    def _grant_credit(self, opened: BlockingSocket) -> None:
+        if not self._inbox.has_credit:  # so the node may be holding deliveries back
+            self._answer_by = time.monotonic() + ANSWER_S
+        if more := self._inbox.more_credit():
+            opened.send(encode(messages.Credit(REQUEST_ID, more)))
+
+    def _listen(self, opened: BlockingSocket, deadline: float) -> None:
+        """Wait up to LISTEN_S for a message. Raises StopIteration if the node has been idle."""
+        now = time.monotonic()
+        if opened.is_empty():
+            self._empty_at = now
+        idle_at = max(deadline, self._answer_by) if self._inbox.is_confirmed else math.inf
+        reply = opened.receive(min(idle_at, now + LISTEN_S))
         if reply is None:
-            raise StopIteration
-        if not isinstance(reply, messages.Delivery):
+            if idle_at <= now + LISTEN_S:
+                raise StopIteration
+        elif isinstance(reply, Numbered):
+            self._inbox.receive(reply, self._empty_at)
+        elif isinstance(reply, Confirmation):
+            self._inbox.confirm(reply)
+            self._answer_by = time.monotonic() + ANSWER_S
+        else:
             raise self._error_for(reply)
-        self._used_credit += 1
-        self._after = reply.seq
-        return Delivery(reply.seq, reply.memory)
 
     def _error_for(self, reply: messages.Reply) -> ClientError:
         if isinstance(reply, messages.Failed):

@@ -39,6 +39,6 @@ def unwrap(body: bytes) -> Unwrapped:
         raise ProtocolError("only the first message may be a hello")
     if isinstance(request, messages.Envelope):
         raise ProtocolError("a request can have only one time, agent and user, in that order")
-    if (agent_id or users) and isinstance(request, messages.Cancel | messages.Credit):
+    if (agent_id or users) and isinstance(request, messages.Control):
         raise ProtocolError("this message cannot be sent for a user or an agent")
     return Unwrapped(request, seen, agent_id, users)

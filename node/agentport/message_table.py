@@ -355,4 +355,4 @@ MESSAGES: Final[Mapping[type[messages.Message], MessageRow[Any, Any, Any]]] = {
     messages.Watch: MessageRow(watch, lambda _, m: WatchInput(after=m.after), views.watching),
     messages.WatchFor: MessageRow(watch, _watch_for, views.watching),
 }
-"""`AgentSession` handles Hello, Cancel, Credit (flow control) and Invoke itself."""
+"""`AgentSession` handles Hello, Cancel, Credit and Rewind (flow control), and Invoke itself."""

@@ -286,12 +286,8 @@ class AgentSession:
         group: RememberGroup | None = None
         for body in frames:
             request, seen, agent_id, users = unwrap(body)
-            if isinstance(request, messages.Cancel):
-                self._cancel(request.id)
-                continue
-            if isinstance(request, messages.Credit):
-                if request.id in self._windows:
-                    self._windows[request.id].add(request.more)
+            if isinstance(request, messages.Control):
+                self._control(request)
                 continue
             sender = own if agent_id is None else await self._look_up(id_text(agent_id))
             agent = sender
@@ -380,10 +376,16 @@ class AgentSession:
         if request_id in self._running:
             raise ProtocolError("the request id is already in use")
 
-    def _cancel(self, request_id: int) -> None:
-        scope = self._running.get(request_id)
-        if scope is not None:
-            scope.cancel()
+    def _control(self, request: messages.Control) -> None:
+        """Apply a message to the request that it names, unless that has ended."""
+        if isinstance(request, messages.Cancel):
+            if (scope := self._running.get(request.id)) is not None:
+                scope.cancel()
+        elif (window := self._windows.get(request.id)) is not None:
+            if isinstance(request, messages.Credit):
+                window.add(request.more)
+            else:
+                window.rewind(request.after, request.credit)
 
     async def _run_request(
         self,

@@ -6,10 +6,11 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from mnemesh.client.exceptions import ProtocolError
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode
 from node.agentport import views
-from node.memory.delivery.feed import Feed
+from node.memory.delivery.feed import DeliveredMemory, Feed
 from node.services import Services
 from storage.model import AgentId
 
@@ -21,6 +22,9 @@ class DeliveryWindow:
         self.agent_id = agent_id
         self._credit = credit
         self._more = trio.Event()
+        self.rewind_to: int | None = None
+        """The `after` of a `Rewind` that has not been answered yet."""
+        self._reading = trio.CancelScope()
 
     def add(self, more: int) -> None:
         """Add credit, up to `messages.MAX_CREDIT` in all."""
@@ -28,11 +32,25 @@ class DeliveryWindow:
         self._more.set()
         self._more = trio.Event()
 
-    async def available(self) -> int:
-        """Wait for credit; returns all of it."""
-        while self._credit == 0:
-            await self._more.wait()
-        return self._credit
+    def rewind(self, after: int, credit: int) -> None:
+        """Ask for the deliveries after a number again, with this credit in place of the rest."""
+        self.rewind_to = after
+        self._credit = credit
+        self._reading.cancel()
+
+    def take_rewind(self) -> int | None:
+        """The number to rewind to, if there is one; the caller answers the `Rewind`."""
+        after = self.rewind_to
+        self.rewind_to = None
+        return after
+
+    async def read(self, feed: Feed) -> list[DeliveredMemory]:
+        """Wait for credit and for deliveries. A rewind ends the wait, without any."""
+        with trio.CancelScope() as self._reading:
+            while self._credit == 0:
+                await self._more.wait()
+            return await feed.read(self._credit)
+        return []
 
     def spend(self) -> None:
         """Take one credit for a delivery."""
@@ -61,9 +79,21 @@ async def deliver(
     window: DeliveryWindow,
     send: Callable[[bytes], Awaitable[None]],
 ) -> None:
-    """Send the deliveries of a feed until cancelled. Raises what the feed raises."""
+    """Send the deliveries of a feed until cancelled.
+
+    Raises what the feed raises, and ProtocolError for a rewind to a number that it has not passed.
+    """
+    start = feed.after
     while True:
-        for each in await feed.read(await window.available()):
+        if (after := window.take_rewind()) is not None:
+            if not start <= after <= feed.after:
+                raise ProtocolError("a watch can only rewind to a number that it has passed")
+            feed.after = after
+            await send(encode(messages.Rewound(request_id)))
+            continue
+        for each in await window.read(feed):
+            if window.rewind_to is not None:
+                break
             window.spend()
             memory = views.memory(services, each.memory)
             await send(encode(messages.Delivery(request_id, each.seq, memory)))

@@ -33,6 +33,7 @@ _UNFINISHED: Final = frozenset(
         messages.Watching,
         messages.WatchingAfterGap,
         messages.Delivery,
+        messages.Rewound,
         messages.ResultPart,
     )
 )
@@ -83,7 +84,7 @@ class ReaderSession(AgentSession):
         passed: list[_Frame] = []
         for frame in placed:
             body, request, place = frame
-            if isinstance(request, messages.Cancel | messages.Credit):
+            if isinstance(request, messages.Control):
                 is_in_batch = any(request.id == each.request.id for each in passed)
                 if request.id in self._passed or is_in_batch:
                     passed.append(frame)
@@ -111,7 +112,7 @@ class ReaderSession(AgentSession):
         for _, request, place in passed:
             if isinstance(request, messages.Cancel):
                 self._finish(request.id)
-            elif not isinstance(request, messages.Credit):
+            elif not isinstance(request, messages.Control):
                 self._check_unused(request.id)
                 self._running[request.id] = trio.CancelScope()
                 is_read = place is not Place.ACTIVE or isinstance(request, messages.Watch)
@@ -140,7 +141,7 @@ class ReaderSession(AgentSession):
         self, nursery: trio.Nursery, passed: Sequence[_Frame], error: MnemeshError
     ) -> None:
         for body, request, place in passed:
-            if isinstance(request, messages.Cancel | messages.Credit):
+            if isinstance(request, messages.Control):
                 continue
             if place is not Place.ACTIVE and await self._follower.is_current():
                 await super()._dispatch(nursery, [body])

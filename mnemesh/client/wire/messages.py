@@ -39,7 +39,9 @@ from mnemesh.client.wire.values import (
     Vector,
 )
 
-VERSION: Final = 4
+VERSION: Final = 5
+REWIND_VERSION: Final = 5
+"""The first protocol with `Rewind` and `Rewound`, that of release 0.8."""
 WISH_VERSION: Final = 4
 """The first protocol with `WatchFor`, `WatchingAfterGap` and `ForAgent`, that of release 0.7."""
 TIMED_VERSION: Final = 3
@@ -165,6 +167,17 @@ class Credit(Message, tag=10, frozen=True):
 
     id: RequestId  # of the `Watch`
     more: Annotated[int, Meta(ge=1, le=MAX_CREDIT)]  # deliveries
+
+
+class Rewind(Message, tag=33, frozen=True):
+    """Have a subscription read its deliveries again, as they are now; the reply is `Rewound`.
+
+    Ignore the subscription's deliveries until that reply, and send no other `Rewind` before it.
+    """
+
+    id: RequestId  # of the `Watch`
+    after: Sequence  # the `after` of its `Watching`, or a `seq` that it has sent
+    credit: Annotated[int, Meta(ge=1, le=MAX_CREDIT)]  # replaces the unused credit
 
 
 class Modify(Message, tag=12, frozen=True):
@@ -329,6 +342,7 @@ NumberedRequest: TypeAlias = (
     | Watch
     | WatchFor
     | Credit
+    | Rewind
     | Modify
     | List
     | Delete
@@ -347,6 +361,8 @@ NumberedRequest: TypeAlias = (
     | ListSharedNamespaces
     | Invoke
 )
+Control: TypeAlias = Cancel | Credit | Rewind
+"""The messages that concern a running request, whose id they have."""
 Envelope: TypeAlias = Timed | ForAgent | ForUsers
 """The messages that contain another. Each may occur once, from the outside in this order."""
 Request: TypeAlias = Hello | Cancel | Envelope | NumberedRequest
@@ -566,6 +582,12 @@ class WatchingAfterGap(Watching, tag=27, frozen=True):
     missed: int  # their number
 
 
+class Rewound(Message, tag=28, frozen=True):
+    """The deliveries that follow were read after the `Rewind` had arrived."""
+
+    id: int  # of the `Watch`
+
+
 Reply: TypeAlias = (
     Welcome
     | Remembered
@@ -594,4 +616,5 @@ Reply: TypeAlias = (
     | TimedWelcome
     | Late
     | WatchingAfterGap
+    | Rewound
 )

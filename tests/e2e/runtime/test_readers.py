@@ -8,6 +8,7 @@ import os
 import secrets
 import shutil
 import signal
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -19,6 +20,7 @@ import psutil
 import pytest
 
 from mnemesh import BlockingClient, Refused
+from mnemesh.client.watching import MAX_WAIT_S
 from ops.mesh.api import Api, ApiError
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import START_S, UP, Node, free_port
@@ -229,6 +231,38 @@ def await_node(node: Node) -> None:
         return status_of(node.wait_ready) == 200
 
     until(is_up, "the node")
+
+
+def test_a_busy_watch_through_a_reader_gets_nothing_that_was_forgotten() -> None:
+    with programs("1") as (node,), ExitStack() as stack:
+        node.program = (*UP, "--readers", "1")
+        node.start()
+        client = stack.enter_context(BlockingClient(node.workspace))
+        pid_file = node.workspace / "memory" / "readers" / "1" / "pid"
+        until(pid_file.exists, "the reader")
+        reader = psutil.Process(int(pid_file.read_text(encoding="ascii")))
+        writer, watcher = map(client.project("launch").agent, ("writer", "watcher"))
+        stored = [writer.remember(f"Part {number} is late.") for number in range(3)]
+        own = str(node.workspace / ".daemon" / "agent.sock")
+        watches = []
+
+        def sessions() -> set[int]:
+            return {each.fd for each in reader.net_connections("unix") if each.laddr == own}
+
+        def reader_has_watch() -> bool:
+            if watches:
+                watches.pop().close()
+            until(lambda: sessions() <= before, "the end of the last watch")
+            watches.append(watcher.watch(0, everything=True, idle_s=START_S))
+            return bool(sessions() - before)
+
+        before = sessions()
+        until(reader_has_watch, "a watch that the reader serves")
+        with watches[0] as deliveries:
+            assert next(deliveries).memory.id == stored[0].id
+            time.sleep(2 * MAX_WAIT_S)
+            writer.forget(stored[1].id)
+            assert next(deliveries).memory.id == stored[2].id
 
 
 def test_readers_beside_a_node_share_its_addresses_and_end_with_it() -> None:

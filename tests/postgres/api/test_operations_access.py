@@ -299,7 +299,7 @@ ARGUMENTS: Final = {
     "propose_fact": FACT,
 }
 """Those without which a tool calls no operation."""
-OF_THE_CONNECTION: Final = {messages.Hello, messages.Cancel, messages.Credit}
+OF_THE_CONNECTION: Final = {messages.Hello, messages.Cancel, messages.Credit, messages.Rewind}
 """Messages without an operation; a hello is judged as `connect`."""
 
 

@@ -18,6 +18,9 @@ from node.cli.terminal import json_text, one_line, safe, writer
 
 PAUSE_S = 1.0
 """Seconds between reconnection attempts."""
+MAX_BLOCKED_S = 1.0
+"""Seconds that the output may hold up the deliveries of one connection. Those that wait may be
+erased meanwhile, so the command then asks the node for them again."""
 
 
 @click.command(cls=Command)
@@ -76,11 +79,13 @@ def watch(
         {**filters, "agent": authors, "about": about, "everything": everything or None}
     )
     left = count
-    connected = waiting = False
+    connected = waiting = was_blocked = False
     while left is None or left > 0:
         try:
-            if connected:
+            if connected and not was_blocked:
                 time.sleep(PAUSE_S)
+            was_blocked = False
+            output = _Output()
             node = open_node(path, url, token)
             request = http_request("watch", {"agent_id": agent, "after": after, **wish})
             with node.stream_request(**request) as lines:
@@ -96,7 +101,9 @@ def watch(
                             return
                         waiting = False
                         continue
-                    click.echo(json_text(line) if as_json else _line(message))
+                    if not output.print_in_time(json_text(line) if as_json else _line(message)):
+                        was_blocked = True
+                        break
                     after = message["seq"]
                     left = None if left is None else left - 1
                     if left == 0:
@@ -111,6 +118,23 @@ def watch(
             return
 
 
+class _Output:
+    """Standard output, with the time for which it has held up the deliveries of one connection."""
+
+    def __init__(self) -> None:
+        self._blocked_s = 0.0
+
+    def print_in_time(self, text: str) -> bool:
+        """Print a line once there is room, unless MAX_BLOCKED_S is over; returns whether it did."""
+        began = time.monotonic()
+        _poll_output(select.POLLOUT, timeout_ms=None)
+        if self._blocked_s + time.monotonic() - began > MAX_BLOCKED_S:
+            return False
+        click.echo(text)
+        self._blocked_s += time.monotonic() - began
+        return True
+
+
 def _gap(missed: int, after: int) -> str:
     return (
         f"warning: missed deliveries after number {after}: {missed}. The node no longer keeps "
@@ -120,12 +144,17 @@ def _gap(missed: int, after: int) -> str:
 
 def _is_closed() -> bool:
     """Whether the reader of standard output, such as `head`, has closed it."""
+    return bool(_poll_output(select.POLLERR, timeout_ms=0) & select.POLLERR)
+
+
+def _poll_output(wanted: int, timeout_ms: int | None) -> int:
+    """Wait for events of standard output; returns those that it has."""
     poll = select.poll()
     try:
-        poll.register(sys.stdout.fileno(), select.POLLERR)
+        poll.register(sys.stdout.fileno(), wanted)
     except OSError:  # not a file
-        return False
-    return any(event & select.POLLERR for _, event in poll.poll(0))
+        return 0
+    return sum(events for _, events in poll.poll(timeout_ms))
 
 
 def _parse(node: Node, line: str) -> dict[str, Any]:

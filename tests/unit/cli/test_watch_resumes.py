@@ -38,6 +38,30 @@ def test_a_watch_goes_on_behind_what_it_showed_while_the_node_starts_again(
     assert [path.partition("after=")[2] for path in asked] == ["0", "1", "1"]
 
 
+def test_a_watch_whose_output_was_blocked_asks_again_for_what_has_waited(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    clock = Mock(monotonic=Mock(return_value=0.0))
+    waits_s = iter([0.0, 0.6, 0.6, 0.0])
+
+    def wait_for_room(wanted: int, timeout_ms: int | None) -> int:
+        if timeout_ms is None:
+            clock.monotonic.return_value += next(waits_s)
+        return 0
+
+    monkeypatch.setattr(watch, "time", clock)
+    monkeypatch.setattr(watch, "_poll_output", wait_for_room)
+    script: Script = [
+        (200, [{"watching": True, "after": 0}, *map(delivery, (1, 2, 3, 4))]),
+        (200, [{"watching": True, "after": 2}, delivery(4)]),
+    ]
+    with a_node_that_says(script) as (url, asked):
+        done = CliRunner().invoke(cli, ["watch", "--after", "0", "--count", "3", "--url", url])
+    assert [line.split()[0] for line in done.stdout.splitlines()] == ["1", "2", "4"]
+    assert [path.partition("after=")[2] for path in asked] == ["0", "2"]
+    clock.sleep.assert_not_called()
+
+
 def test_ctrl_c_before_a_reconnection_is_no_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch, "time", Mock(sleep=Mock(side_effect=KeyboardInterrupt)))
     with a_node_that_says([(200, [{"watching": True, "after": 0}])]) as (url, _):

@@ -258,7 +258,7 @@ PATHS: Final[dict[str, Path]] = {
 }
 
 TELLING_NOTHING: Final = {
-    "Hello", "Cancel", "Credit", "Ping", "Forget", "Delete",
+    "Hello", "Cancel", "Credit", "Rewind", "Ping", "Forget", "Delete",
     "GET /", "GET /health", "GET /ready", "GET /metrics", "GET /api/auth/whoami", "GET /api/status",
     "GET /openapi.json", "GET /docs", "GET /api/node", "GET /api/members", "POST /api/reload",
     "POST /api/auth/token", "GET /api/auth/tokens", "DELETE /api/auth/tokens/{id}",

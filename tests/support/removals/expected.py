@@ -116,10 +116,11 @@ class Expected:
         return entry.is_stored and entry.visibility != "archived" and not self.is_replaced(entry)
 
     def is_replaced(self, entry: Entry) -> bool:
+        """A colleague's correction counts only while both memories are shared."""
         if entry.source is not None and self.is_replaced(entry.source):
             return True
         return any(
-            each.visibility == "global" or each.author == entry.author
+            each.author == entry.author or each.visibility == entry.visibility == "global"
             for each in self.entries
             if entry in each.replaces and each.is_stored and each.visibility != "archived"
         )

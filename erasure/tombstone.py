@@ -12,10 +12,11 @@ notice asks a peer to erase its copies.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from typing import Final, Literal
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -26,6 +27,7 @@ from storage.identity.access_list import AccessList, ProjectAccess
 from storage.identity.keyring import public_bytes
 from storage.identity.records import TombstoneBody
 from storage.local_node import LocalNode
+from storage.memory_changes import Cause
 from storage.model import (
     Handle,
     Hlc,
@@ -41,6 +43,7 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import removal_marks, tombstones
 from storage.rows.deletion.tombstones import Tombstone
 from storage.rows.knowledge import derived_memories, entity_links
+from storage.rows.knowledge.derived_memories import GraphPurge as GraphPurge
 from storage.rows.memory import history, memories
 from storage.rows.mesh import diffs, outbox, registry
 from storage.rows.mesh.outbox import OutboxTopic
@@ -147,6 +150,14 @@ def _project_key(node: LocalNode, project: ProjectAccess) -> Ed25519PrivateKey |
     return operator if public_bytes(operator) in project.acl.operators else None
 
 
+Purging: TypeAlias = Callable[[Tx, Sequence[Memory]], AbstractAsyncContextManager[GraphPurge]]
+"""Deletes the derived data of the memories that its body purges."""
+
+
+def _purging(tx: Tx, rows: Sequence[Memory]) -> AbstractAsyncContextManager[GraphPurge]:
+    return derived_memories.purging(tx, [row.id for row in rows])
+
+
 async def forget(
     tx: Tx,
     node: LocalNode,
@@ -155,7 +166,7 @@ async def forget(
     *,
     actor: str,
     reason: str | None = None,
-    has_graph: bool = True,
+    purging: Purging = _purging,
 ) -> ForgetResult:
     """Forget memories of this node; the result includes the memories derived from them.
 
@@ -164,7 +175,7 @@ async def forget(
     """
     own = await _write_tombstones(tx, node, access, targets)
     purged = await purge_with_derived(
-        tx, node, targets, actor=actor, reason=reason, access=access, has_graph=has_graph
+        tx, node, targets, actor=actor, reason=reason, access=access, purging=purging
     )
     derived = purged.derived
     return ForgetResult(
@@ -194,6 +205,7 @@ async def _write_tombstones(
         rows.append(signed[memory.id].row(now, held=True))
     await tombstones.insert_all(tx, rows)
     enqueued = await forward(tx, node, signed, now)
+    tx.changes.has_queued_for_peers |= bool(enqueued)
     return ForgetResult(
         gone=tuple(memory.id for memory in new),
         already=tuple(sorted(existing)),
@@ -356,20 +368,18 @@ async def purge_with_derived(
     actor: str,
     reason: str | None = None,
     access: AccessList | None = None,
-    has_graph: bool = True,
+    purging: Purging = _purging,
     with_event: bool = True,
 ) -> Purged:
     """`purge` rows, and the data that local knowledge graphs derived from them.
 
     Derived memories are forgotten, also at peers, unless they are restricted from processing.
     Without `access` only agents' keys can sign for that, so those of agents on other nodes merely
-    leave the graph. `has_graph=False` saves the search for derived data. The caller locks the
-    graphs before the rows.
+    leave the graph. The caller locks the graphs before the rows.
     """
     now = node.wall()
-    sources = [memory.id for memory in rows] if has_graph else []
     derived = ForgetResult()
-    async with derived_memories.purging(tx, sources) as graph:
+    async with purging(tx, rows) as graph:
         if graph.derived:
             derived = await _forget_derived(tx, node, access, graph.derived, actor, reason)
         kept = await purge(
@@ -426,7 +436,8 @@ async def purge(
     if kept:
         await diffs.purge_of_memories(tx, sorted(kept))
         await memories.purge_vectors(tx, sorted(kept))
-        hidden = set(await memories.soft_delete(tx, sorted(kept), now, actor))
+        hidden = set(await memories.soft_delete(tx, sorted(kept), now, actor, Cause.FORGET))
+        tx.changes.purge(kept)
         for memory in rows:
             if memory.id in hidden:
                 await history.record(

@@ -155,6 +155,15 @@ class MnemeshSession:
             with _unless_gone():
                 await self._client.api.forget_session(session_key(self.session_id))
         for namespace in (self._namespace, self._parts):
+            await self._clear(namespace)
+
+    async def _clear(self, namespace: Sequence[str]) -> None:
+        """Delete a namespace, so that not even the recovery of a retention rule refills it."""
+        try:
+            await self._client.api.delete_items(namespace=[*namespace])
+        except Refused as error:
+            if error.code != "invalid":  # a node of 0.7 or earlier deletes only by key
+                raise
             while found := await self._client.search_items(
                 namespace, limit=CLEARED, refresh_ttl=False
             ):

@@ -968,22 +968,31 @@ class BlockingApi:
 
     def delete_items(
         self,
-        keys: Sequence[types.KeyInput],
         *,
+        keys: Sequence[types.KeyInput] | None = None,
         shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
+        namespace: Sequence[str] | None = None,
     ) -> types.Count:
-        """Delete items by key; returns how many existed.
+        """Delete items by key, or a whole namespace; returns how many existed.
 
         Items by namespace and key; with `shared`, those of colleagues too.
+
+        Instead of `keys`, a `namespace` names all of the agent's own items in it and below it.
 
         HTTP: `POST /api/items/delete`. Access: forget.
         """
         return self._invoke(
             "delete_items",
             mnemesh.types.Count,
-            {"keys": keys, "shared": shared, "agent_id": agent_id, "user_id": user_id},
+            {
+                "keys": keys,
+                "shared": shared,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "namespace": namespace,
+            },
             is_read=False,
         )
 

@@ -19,16 +19,17 @@ from numpy.typing import NDArray
 from erasure import tombstone
 from node.agents.directory import DEFAULT_AGENT, MAX_NAME, AgentDirectory
 from node.embed.embedder import Embedder
+from node.publisher import Publisher
 from storage.content import check_name, check_text, normalize
 from storage.errors import Conflict, InvalidInput, NotFound, NotHome, ScopeErased, Unavailable
 from storage.local_node import LocalNode
+from storage.memory_changes import MemoryChanges
 from storage.model import (
     AgentId,
     AgentProfile,
     Handle,
     Hlc,
     Memory,
-    MemoryId,
     MemoryKind,
     NodeId,
     ProjectId,
@@ -60,7 +61,7 @@ class AgentRegistry:
     """The only writer of `agents`.
 
     `changed` is awaited after each commit, before the call returns; it may run when nothing
-    changed. `forget` removes deleted descriptions from the in-memory vector index.
+    changed.
     """
 
     def __init__(
@@ -71,7 +72,7 @@ class AgentRegistry:
         embedder: Embedder,
         agents: AgentDirectory,
         changed: Callable[[], Awaitable[None]],
-        forget: Callable[[Sequence[MemoryId]], Awaitable[None]],
+        publisher: Publisher,
     ) -> None:
         self._node = node
         self._db = db
@@ -79,7 +80,7 @@ class AgentRegistry:
         self._embedder = embedder
         self._agents = agents
         self._changed = changed
-        self._forget = forget
+        self._publisher = publisher
         self._write_lock = trio.Lock()
         """Held from name lookup to row insert, so that each name gets one agent."""
         self.moving = trio.Lock()
@@ -182,9 +183,11 @@ class AgentRegistry:
             # The id is made from the key, which is stored before the commit.
             agent = replace(agent, id=self._node.keys.create_agent())
         is_return = old is not None and old.retired
-        deleted = await self._db.transact(self._put, agent, vector, self._node.wall(), is_return)
+        _, changes = await self._publisher.transact(
+            self._put, agent, vector, self._node.wall(), is_return
+        )
         self._agents.put(agent)
-        await self._publish(deleted)
+        await self._publish(changes)
         return agent
 
     async def remove(self, agent: AgentProfile) -> None:
@@ -194,7 +197,8 @@ class AgentRegistry:
         have committed when this returns.
         """
         self._agents.remove(agent.id)
-        await self._publish(await self._db.transact(self._remove, agent))
+        _, changes = await self._publisher.transact(self._remove, agent)
+        await self._publish(changes)
 
     @asynccontextmanager
     async def retiring(self, agent: AgentProfile) -> AsyncIterator[None]:
@@ -208,11 +212,11 @@ class AgentRegistry:
                 raise self._agents.missing(agent.name)
             self._agents.retire(current)
             try:
-                deleted = await self._db.transact(self._retire, agent.id)
+                _, changes = await self._publisher.transact(self._retire, agent.id)
             except BaseException:
                 self._agents.put(current)
                 raise
-            await self._publish(deleted)
+            await self._publish(changes)
             yield
 
     async def hand_over(self, agent_id: AgentId, home: NodeId, taken: Hlc | None = None) -> Hlc:
@@ -246,9 +250,11 @@ class AgentRegistry:
             if agent.description:
                 vector = (await self._embedder.embed([agent.description]))[0]
             self._node.keys.keep_agent(key)
-            deleted = await self._db.transact(self._adopt, agent, vector, self._node.wall())
+            _, changes = await self._publisher.transact(
+                self._adopt, agent, vector, self._node.wall()
+            )
             self._agents.put(agent)
-        await self._publish(deleted)
+        await self._publish(changes)
         return agent
 
     async def issue_cards(self, project_id: ProjectId) -> int:
@@ -259,11 +265,11 @@ class AgentRegistry:
         await self._publish()
         return issued
 
-    async def _publish(self, deleted: MemoryId | None = None) -> None:
+    async def _publish(self, changes: MemoryChanges | None = None) -> None:
         await self._access.reload(self._db)
         await self._changed()
-        if deleted is not None:  # last, since it may wait for a rebuild of the vector index
-            await self._forget([deleted])
+        if changes is not None:  # last, since it may wait for a rebuild of the vector index
+            await self._publisher.publish(changes)
 
     async def _put(
         self,
@@ -272,8 +278,8 @@ class AgentRegistry:
         vector: NDArray[np.float32] | None,
         now: datetime,
         was_retired: bool = False,
-    ) -> MemoryId | None:
-        """Store an agent, with `vector` for a new description; returns the deleted memory's id."""
+    ) -> None:
+        """Store an agent, with `vector` for a new description."""
         epochs = await self._node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
         await self._node.scopes.save_name(tx, Scope(ScopeKind.AGENT, agent.id), agent.name)
         await registry.put_agent(tx, agent)
@@ -283,9 +289,10 @@ class AgentRegistry:
         tx.log_deletion("agent", (agent.id, (agent.read_policy.value, group, agent.project_id)))
         if agent.project_id is not None:
             await self._issue_card(tx, agent.id, agent.project_id)
+        if vector is not None or not agent.description:
+            await self._delete_description(tx, agent.id)
         if vector is None:
-            return None if agent.description else await self._delete_description(tx, agent.id)
-        deleted = await self._delete_description(tx, agent.id)
+            return
         content = normalize(agent.description)
         new = Memory(
             id=self._node.new_id(),
@@ -307,7 +314,6 @@ class AgentRegistry:
         await memories.insert(tx, new)
         await memories.insert_vector(tx, new, self._embedder.model_id, vector)
         await history.record(tx, new, "created", now=now, changed_by="node")
-        return deleted
 
     def _left(self, agent_id: AgentId) -> None:
         self._node.keys.mark_agent_moving(agent_id)
@@ -330,14 +336,13 @@ class AgentRegistry:
 
     async def _adopt(
         self, tx: Tx, agent: AgentProfile, vector: NDArray[np.float32] | None, now: datetime
-    ) -> MemoryId | None:
+    ) -> None:
         row = await self._node.scopes.lock(tx, Scope(ScopeKind.AGENT, agent.id))
         await scopes.set_move(tx, row.scope_id, None, None)
-        deleted = await self._put(tx, agent, vector, now)
+        await self._put(tx, agent, vector, now)
         for card in await registry.cards_of(tx, agent.id):
             if not await agent_cards.issue(tx, self._node, agent.id, card.project_id):
                 raise Conflict(f"a project can have at most {registry.MAX_CARDS:,} agents per node")
-        return deleted
 
     async def _backfill_name_hashes(self, tx: Tx) -> None:
         """Store missing name hashes, which are used later to look up an erasure by name."""
@@ -353,28 +358,25 @@ class AgentRegistry:
         ):
             raise Conflict(f"a project can have at most {registry.MAX_CARDS:,} agents per node")
 
-    async def _remove(self, tx: Tx, agent: AgentProfile) -> MemoryId | None:
+    async def _remove(self, tx: Tx, agent: AgentProfile) -> None:
         await self._node.scopes.lock(tx, Scope(ScopeKind.AGENT, agent.id))
-        deleted = await self._delete_description(tx, agent.id)
+        await self._delete_description(tx, agent.id)
         await registry.remove_agent(tx, agent.id)
-        return deleted
 
-    async def _retire(self, tx: Tx, agent_id: AgentId) -> MemoryId | None:
+    async def _retire(self, tx: Tx, agent_id: AgentId) -> None:
         row = await self._node.scopes.lock(tx, Scope(ScopeKind.AGENT, agent_id))
-        deleted = await self._delete_description(tx, agent_id)
+        await self._delete_description(tx, agent_id)
         await registry.retire_agent(tx, agent_id)
         await issued_tokens.revoke_of_scope(tx, row.scope_id, self._node.wall())
         tx.log_deletion("agent_retired", (agent_id, True))
-        return deleted
 
-    async def _delete_description(self, tx: Tx, agent_id: AgentId) -> MemoryId | None:
-        """Purge the interest memory, or hide it under a legal hold; returns its id."""
+    async def _delete_description(self, tx: Tx, agent_id: AgentId) -> None:
+        """Purge the interest memory, or hide it under a legal hold."""
         old = await memories.description_memory(tx, agent_id)
         if old is None:
-            return None
+            return
         await holds.block_holds(tx)
         await tombstone.purge(tx, [old], now=self._node.wall(), actor="node", reason=None)
-        return old.id
 
 
 def _check_group(agent: AgentProfile) -> None:

@@ -10,6 +10,7 @@ from node.agents.directory import AgentDirectory
 from node.embed.embedder import Embedder
 from node.index.cold_tier import ColdTier
 from node.index.residency import Residency
+from node.publisher import Publisher
 from storage.local_node import LocalNode
 from storage.model import AgentId
 from storage.postgres.pool import Database
@@ -31,6 +32,8 @@ class IndexContext:
     """Keeps the hot graph (in-memory vector index) in step with the rows."""
     cold: ColdTier
     """The index on disk, which finds memories outside the hot graph, too."""
+    publisher: Publisher
+    """Commits every change of memories, and tells those who follow it."""
     embedder: Embedder
     agents: AgentDirectory
     access: LiveAccess

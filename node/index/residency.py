@@ -1,7 +1,7 @@
 """Keeps the hot graph, the vector index in RAM, in sync with the rows of the database.
 
-Each change of memories is applied here after its commit. A memory in the graph is resident, one
-with only its row is cold. While any may be cold, recalls also use the cold index and miss nothing.
+A memory in the graph is resident, one with only its row is cold. While any may be cold, recalls
+also use the cold index and miss nothing. `following.py` applies the changes of memories.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Any, TypeVar
 
@@ -29,13 +29,11 @@ from storage.hot.settings import HotSettings
 from storage.items.values import searched_text
 from storage.local_node import LocalNode
 from storage.model import Hlc, Memory, MemoryId, Resident, Scope, ScopeKind
-from storage.postgres.database_errors import CommitUnknown
-from storage.postgres.pool import Database, Tx
+from storage.postgres.pool import Database
 from storage.rows.memory import memories
 from storage.rows.memory.memories import StoredMemory
 from storage.text.terms import text_terms
 from storage.user_scope import scopes_of_user
-from storage.vectors.linked_index import IndexFault
 from storage.words.user_words import resident_of
 from storage.words.word_index import Document, WordIndex
 
@@ -134,12 +132,6 @@ class Residency:
         """Whether an import is running, which `load` would slow down."""
         return self._deferred_at is not None and time.monotonic() - self._deferred_at < IMPORT_GAP_S
 
-    def defer(self, stored: Sequence[Memory]) -> None:
-        """Leave the new memories of an import cold; `load` inserts them when it has ended."""
-        self.state.mark_cold()
-        self._deferred_at = time.monotonic()
-        self._announce(stored)
-
     async def load(self, db: Database) -> int:
         """Load rows, most accessed first, until the graph is full; returns the resident count.
 
@@ -237,59 +229,8 @@ class Residency:
             await self.make_cold(ids)
             raise
         live = {row.memory.id for row in rows}
-        await self.forget([each for each in ids if each not in live and each in self.graph])
+        await self._forget([each for each in ids if each not in live and each in self.graph])
         return len(rows)
-
-    async def add(
-        self, rows: Sequence[tuple[Memory, NDArray[np.float32]]], *, only_absent: bool = False
-    ) -> None:
-        """Insert memories with their vectors; cold if the graph fails. Not cancellable."""
-        try:
-            with trio.CancelScope(shield=True):
-                await self._insert([StoredMemory(*row) for row in rows], only_absent=only_absent)
-        except IndexFault as error:
-            self.state.mark_cold()
-            log.warning("%d stored memories stay cold: %s", len(rows), error)
-
-    async def receive(self, db: Database, rows: Sequence[StoredMemory]) -> None:
-        """Insert memories that peers sent, after the commit.
-
-        Calls may arrive out of commit order, so a memory that is already known is reloaded from
-        its current row.
-        """
-        known = [
-            row.memory.id
-            for row in rows
-            if row.memory.id in self.graph or row.memory.id in self._removed
-        ]
-        await self.add([(row.memory, row.vector) for row in rows if row.memory.id not in known])
-        if not known:
-            return
-        for memory_id in known:
-            self._removed.pop(memory_id, None)
-        try:
-            live = await db.read(memories.with_vectors, known, self.model)
-            await self._insert_checked(db, live)
-        except MnemeshError as error:
-            await self.make_cold(known)
-            log.warning("%d new versions stay cold: %s", len(known), error)
-            return
-        except trio.Cancelled:  # the peer disconnected; the graph must not keep the old versions
-            await self.make_cold(known)
-            raise
-        present = {row.memory.id for row in live}
-        await self.forget([each for each in known if each not in present])
-
-    async def change(
-        self, db: Database, ids: Sequence[MemoryId], work: Callable[[Tx], Awaitable[T]]
-    ) -> T:
-        """`Database.transact` for a change of these memories; after CommitUnknown they are cold."""
-        try:
-            return await db.transact(work)
-        except CommitUnknown:
-            self._in_doubt.update(filter(self.was_removed, ids))
-            await self.make_cold(ids)
-            raise
 
     async def reload(self, db: Database, ids: Sequence[MemoryId]) -> int:
         """Load cold memories from their current rows; returns their number."""
@@ -309,11 +250,11 @@ class Residency:
     async def load_wanted(self, db: Database) -> None:
         """Load up to LOADED_AT_ONCE queued memories, last in first out; call it each second.
 
-        Also readmits removed memories whose rows are live after a CommitUnknown in `change`.
+        Also readmits removed memories whose rows are live after a commit of unknown outcome.
         """
         if in_doubt := [*self._in_doubt]:
             for row in await db.read(memories.with_vectors, in_doubt, self.model):
-                await self.readmit(db, row.memory.id, np.inf)
+                await self._readmit(db, [row.memory.id], np.inf)
             self._in_doubt.difference_update(in_doubt)
         if self._wanted:
             ids = [self._wanted.popitem()[0] for _ in range(min(len(self._wanted), LOADED_AT_ONCE))]
@@ -327,13 +268,7 @@ class Residency:
         except MnemeshError as error:
             log.warning("%d memories stay cold: %s", len(ids), error)
 
-    async def readmit(
-        self, db: Database, memory_id: MemoryId, deadline_s: float = READMIT_S
-    ) -> None:
-        """`readmit_all` for one memory."""
-        await self.readmit_all(db, [memory_id], deadline_s)
-
-    async def readmit_all(
+    async def _readmit(
         self, db: Database, ids: Sequence[MemoryId], deadline_s: float = READMIT_S
     ) -> None:
         """`warm` for undeleted memories, which may have been removed before."""
@@ -342,17 +277,17 @@ class Residency:
         self.state.mark_cold()
         await self.warm(db, ids, deadline_s)
 
-    async def hide(self, ids: Sequence[MemoryId]) -> None:
+    async def _hide(self, ids: Sequence[MemoryId]) -> None:
         """Remove soft-deleted memories from the graph. Not cancellable."""
         await self._remove(self.graph.hide, ids)
 
-    async def forget(self, ids: Sequence[MemoryId]) -> None:
+    async def _forget(self, ids: Sequence[MemoryId]) -> None:
         """Remove memories from the graph and overwrite their vectors. Not cancellable."""
         self.forgotten_total += len(ids)
         if len(ids) <= INLINE_ROWS:
             await self._remove(self.forget_now, ids)
             return
-        await self.hide(ids)  # searches are slower while `removing` is set, and a purge takes long
+        await self._hide(ids)  # searches are slower while `removing` is set, and a purge takes long
         await self._after_inserts(self.forget_now, list(ids))
 
     async def make_cold(self, ids: Sequence[MemoryId]) -> None:
@@ -367,16 +302,13 @@ class Residency:
         """Whether a memory is one of the last 20,000 that were hidden or forgotten."""
         return memory_id in self._removed
 
-    def note_erased(self, ids: Sequence[MemoryId]) -> None:
-        """Count memories as removed, so that a running recall drops their rows."""
+    def _note_removed(self, ids: Sequence[MemoryId]) -> None:
         self._removed.update(dict.fromkeys(ids[-MAX_REMOVED:]))
-        self.corrections.changed(ids)
         _drop_oldest(self._removed, MAX_REMOVED)
 
-    def fence(self, scope: Scope) -> None:
-        """Refuse inserts of a scope's (agent's or project's) memories up to now; residents stay."""
+    def _fence(self, scope: Scope) -> None:
+        """Refuse inserts of an erased scope's memories up to now; residents stay."""
         self._fences[scope] = self._node.clock.last
-        self.corrections.review()
         _drop_oldest(self._fences, MAX_REMOVED)
 
     def restore_accesses(self, accesses: Mapping[MemoryId, int]) -> None:
@@ -430,7 +362,7 @@ class Residency:
         if changed:
             await self.make_cold(changed)
         if deleted:
-            await self.forget(deleted)
+            await self._forget(deleted)
 
     def _changed(self, rows: Sequence[StoredMemory]) -> list[StoredMemory]:
         """The rows that differ from their residents."""
@@ -457,8 +389,7 @@ class Residency:
         self._on_removal(chosen)
         self._removals += 1
         self.removing = self.was_removed
-        self._removed.update(dict.fromkeys(chosen))
-        _drop_oldest(self._removed, MAX_REMOVED)
+        self._note_removed(chosen)
         try:
             await self._after_inserts(remove, chosen)
         finally:

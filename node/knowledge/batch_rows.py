@@ -13,8 +13,8 @@ from dataclasses import dataclass, field, replace
 from itertools import product
 from typing import Final
 
-from node.index.context import IndexContext
 from node.knowledge.payload import Payload
+from node.memory.context import WriteContext
 from node.memory.soft_delete import supersede_rows
 from node.memory.writing.writer import insert_rows
 from storage.model import MemoryId
@@ -60,7 +60,7 @@ class BatchRows:
     """
 
     tx: Tx
-    context: IndexContext
+    context: WriteContext
     graphs: OpenGraphs
     payloads: Sequence[Payload] = ()
     _entities: dict[bytes, Entity] = field(default_factory=dict)

@@ -95,7 +95,7 @@ async def rename_entity(change: OntologyChange, given: RenameEntity) -> dict[str
     if any(each.id != entity.id and each.entity_type == entity.entity_type for each in known):
         raise Conflict(f"an entity named {name} already exists; use merge_entities to combine them")
     await change.save(replace(entity, name=name, canonical_name=canonical(name)))
-    change.changes.names.append((entity.id, canonical(name)))
+    change.new.names.append((entity.id, canonical(name)))
     return {"entityId": id_text(entity.id), "oldName": entity.name, "newName": name}
 
 
@@ -148,7 +148,7 @@ async def create_entity_alias(change: OntologyChange, given: CreateAlias) -> dic
         now=change.now,
     ):
         raise Conflict("alias already exists")
-    change.changes.names.append((entity.id, canonical(alias)))
+    change.new.names.append((entity.id, canonical(alias)))
     return {"entityId": id_text(entity.id), "aliasId": id_text(alias_id), "alias": alias}
 
 

@@ -13,7 +13,7 @@ from typing import Final, Self, TypeAlias
 
 from node.knowledge.batch_rows import BatchRows
 from node.knowledge.change_table import BATCHABLE, CHANGES
-from node.knowledge.ontology_change import OntologyChange, TouchedMemories
+from node.knowledge.ontology_change import NewInGraph, OntologyChange
 from node.knowledge.payload import Payload
 from node.memory.context import WriteContext
 from node.memory.writing.drafts import PreparedDraft
@@ -56,7 +56,7 @@ class GraphTransaction:
     agent: AgentProfile
     epochs: Epochs  # current generations of the agent and its project; an erasure ends one
     graphs: OpenGraphs
-    changes: TouchedMemories = field(default_factory=TouchedMemories)
+    new: NewInGraph = field(default_factory=NewInGraph)
     sources: dict[MemoryId, Memory | None] = field(default_factory=dict)
     """Locked source memories of the changes; None for those of other agents."""
 
@@ -130,9 +130,9 @@ class GraphTransaction:
 
     async def finish(self) -> None:
         """Link new entity names to memories; deliver new memories to subscribers. Call it last."""
-        if self.changes.names:
-            await mentions.link_texts(self.tx, self.graphs.current, self.changes.names)
-        await self.changes.deliver(self.tx, self.context)
+        if self.new.names:
+            await mentions.link_texts(self.tx, self.graphs.current, self.new.names)
+        await self.context.deliveries.deliver(self.tx, [*self.new.announced.values()])
 
     async def _source(self, proposal: Proposal) -> Memory | None:
         """The agent's own source memory of a change. Raises Conflict for another project."""
@@ -181,7 +181,7 @@ class GraphTransaction:
             statement=ready.statement,
             source=source,
             other_sources=await self._other_sources(proposal, source),
-            changes=self.changes,
+            new=self.new,
         )
         result = await CHANGES[proposal.operation](change, ready.payload)
         done = replace(

@@ -11,8 +11,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
-import trio
-
 from node.index.context import IndexContext
 from node.knowledge.batch_rows import NAMES
 from node.knowledge.change_table import PAYLOADS, known_operation
@@ -26,7 +24,6 @@ from node.knowledge.graph_transaction import (
     with_position,
 )
 from node.knowledge.navigation import read_graph
-from node.knowledge.ontology_change import TouchedMemories
 from node.knowledge.payload import Payload, parse_payload
 from node.memory.context import WriteContext
 from node.memory.writing.drafts import Draft, normal_content, prepare
@@ -289,21 +286,13 @@ async def _apply(
 async def change_graph(
     context: WriteContext, agent: AgentProfile, work: Callable[[GraphTransaction], Awaitable[T]]
 ) -> T:
-    """Run `work` in a graph transaction, update the vector index and peers; returns its result."""
-    attempts: list[TouchedMemories] = []
-    touched: list[MemoryId] = []
+    """Run `work` in a graph transaction and publish its changes; returns its result."""
 
     async def transaction(tx: Tx) -> T:
         graph = await GraphTransaction.begin(tx, context, agent)
-        attempts.append(graph.changes)
         result = await work(graph)
         await graph.finish()
-        touched[:] = graph.changes.touched
         return result
 
-    async with context.modifications.take(agent.id):
-        context.db.check_space()
-        result = await context.residency.change(context.db, touched, transaction)
-        with trio.CancelScope(shield=True):
-            await attempts[-1].publish(context)
-    return result
+    context.db.check_space()
+    return await context.publisher.commit_in_turn(agent.id, transaction)

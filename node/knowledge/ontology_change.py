@@ -1,8 +1,7 @@
 """The context of one ontology operation: lookups and writes for its handler, in a transaction.
 
 An ontology operation is a change of an agent's knowledge graph. These run one after the other,
-since the transaction has locked the agent's rows of `graphs`. After the commit
-`TouchedMemories.publish` updates the hot graph (in-memory vector index), peers and subscribers.
+since the transaction has locked the agent's rows of `graphs`.
 """
 
 from __future__ import annotations
@@ -17,17 +16,15 @@ from node.knowledge.batch_rows import BatchRows
 from node.knowledge.labels import Labels
 from node.memory.context import WriteContext
 from node.memory.soft_delete import soft_delete_rows
-from node.memory.superseding.marks import Marked
 from node.memory.superseding.replacement import release
 from node.memory.writing.drafts import PreparedDraft, with_source_tags
 from node.memory.writing.versions import revise
 from node.memory.writing.writer import (
-    CommittedBatch,
     new_row,
-    publish,
 )
 from storage.errors import Conflict, NotFound
-from storage.model import AgentId, AgentProfile, Memory, MemoryId, Visibility, find_id, id_text
+from storage.memory_changes import Cause
+from storage.model import AgentProfile, Memory, MemoryId, Visibility, find_id, id_text
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.deletion.scopes import Epochs
@@ -50,48 +47,18 @@ S = TypeVar("S", Entity, Aspect, EntityLink)
 
 
 @dataclass(slots=True)
-class TouchedMemories:
-    """Memories that a transaction inserted, superseded, deleted or restored."""
+class NewInGraph:
+    """What a transaction has added, and links and delivers at its end."""
 
-    written: CommittedBatch = field(default_factory=lambda: CommittedBatch([]))
     announced: dict[MemoryId, Announced] = field(default_factory=dict)
-    """New memories that are offered to peers and to other local agents."""
-    replaced: set[MemoryId] = field(default_factory=set)
-    deleted: set[MemoryId] = field(default_factory=set)
-    restored: set[MemoryId] = field(default_factory=set)
-    recipients: set[AgentId] = field(default_factory=set)
+    """New memories that are offered to peers and to other local agents, while they are current."""
     names: list[tuple[bytes, str]] = field(default_factory=list)
     """New canonical names with their entities."""
 
-    @property
-    def touched(self) -> set[MemoryId]:
-        """The ids of all affected memories."""
-        new = {memory.id for memory, _ in self.written.inserted}
-        return new | self.replaced | self.deleted | self.restored | {*self.written.replaced}
-
-    async def deliver(self, tx: Tx, context: WriteContext) -> None:
-        """Deliver new current memories to local agents, by topic. Call last in the transaction."""
-        gone = self.replaced | self.deleted
-        new = [each for key, each in self.announced.items() if key not in gone]
-        self.recipients |= await context.deliveries.deliver(tx, new)
-
-    async def publish(self, context: WriteContext) -> None:
-        """Update the hot graph, the mesh and subscribers after the commit."""
-        gone = self.replaced | self.deleted
-        written = self.written
-        written.inserted = [pair for pair in written.inserted if pair[0].id not in gone]
-        written.recipients |= self.recipients
-        await publish(context, written)
-        if self.deleted:
-            await context.residency.hide(sorted(self.deleted))  # `residency` manages the hot graph
-        restored = sorted(self.restored - gone)
-        for memory_id in restored:
-            await context.residency.readmit(context.db, memory_id)
-        changed = [*sorted(self.replaced - self.deleted), *restored]
-        if changed:
-            await context.residency.refresh(context.db, changed)
-        if gone or self.restored:
-            context.notify_mesh()
+    def drop(self, ids: Iterable[MemoryId]) -> None:
+        """Leave out memories that the same transaction has superseded or deleted."""
+        for memory_id in ids:
+            self.announced.pop(memory_id, None)
 
 
 @dataclass(slots=True)
@@ -122,7 +89,7 @@ class OntologyChange:
     """The memory that the operation derives from; deleting it also deletes derived data."""
     other_sources: Sequence[Memory]
     """Further memories that it derives from in the same way."""
-    changes: TouchedMemories
+    new: NewInGraph
     texts: set[MemoryId] = field(default_factory=set)
 
     async def entity(self, selector: str) -> Entity:
@@ -180,7 +147,7 @@ class OntologyChange:
             updated_at=self.now,
         )
         await self.rows.add_entity(made)
-        self.changes.names.append((made.id, made.canonical_name))
+        self.new.names.append((made.id, made.canonical_name))
         return made
 
     async def save(self, entity: Entity) -> None:
@@ -268,10 +235,8 @@ class OntologyChange:
         memory = made.memory
         self.texts.add(memory.id)
         await self.rows.add_memory(made, [each.id for each in sources])
-        assert made.vector is not None  # only key-value items can be without one
-        self.changes.written.inserted.append((memory, made.vector))
         if announced := self.context.deliveries.announced(memory, made.vector, made.diff):
-            self.changes.announced[memory.id] = announced
+            self.new.announced[memory.id] = announced
         return memory.id
 
     async def supersede(self, ids: Sequence[MemoryId], successor: MemoryId) -> Sequence[MemoryId]:
@@ -279,7 +244,7 @@ class OntologyChange:
         if ids:
             await self.rows.supersede(ids, successor, self.actor)
             self.texts.update(ids)
-            self.changes.replaced.update(ids)
+            self.new.drop(ids)
         return ids
 
     async def delete(self, ids: Sequence[MemoryId], reason: str | None) -> Sequence[MemoryId]:
@@ -287,11 +252,16 @@ class OntologyChange:
         if ids:
             rows = await memories.by_ids(self.tx, ids, lock=True)
             deleted = await soft_delete_rows(
-                self.tx, self.context.node, rows, actor=self.actor, reason=reason
+                self.tx,
+                self.context.node,
+                self.context.derivations,
+                rows,
+                Cause.CALLER,
+                actor=self.actor,
+                reason=reason,
             )
             self.texts.update(ids)
-            self.changes.deleted.update(ids, deleted)
-            self.changes.restored.difference_update(ids, deleted)
+            self.new.drop(deleted)
         return ids
 
     async def restore(self, claim: Claim) -> None:
@@ -305,19 +275,14 @@ class OntologyChange:
         is_restricted = bool(await restrictions.among(self.tx, [claim.id]))
         if vector is None or is_restricted or await tombstones.existing(self.tx, [claim.id]):
             raise Conflict("the text of this version was removed")
-        released = Marked(self.changes.written.replaced, self.changes.recipients)
-        await release(self.tx, self.context, row, released)
+        await release(self.tx, self.context, row)
         stamp = self.context.node.clock.now()
         await memories.supersede(self.tx, {claim.id: None}, self.now, self.actor, stamp)
         current = replace(
             row, deleted_at=None, superseded_by=None, superseded_at=None, updated_by=self.actor
         )
-        _, recipients = await revise(self.tx, self.context, row, current, vector)
+        await revise(self.tx, self.context, row, current, vector)
         self.texts.add(claim.id)
-        self.changes.recipients |= recipients
-        self.changes.restored.add(claim.id)
-        self.changes.replaced.discard(claim.id)
-        self.changes.deleted.discard(claim.id)
 
 
 def choose_aspect(known: Iterable[Aspect], selector: str) -> Aspect:

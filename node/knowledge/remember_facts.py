@@ -105,12 +105,10 @@ async def remember_facts(
             raise refused[0]
 
         async def work(graph: GraphTransaction) -> WithFacts:
-            written, announced = await store_batch(graph.tx, context, [prepared[0]], whole=True)
-            (stored,) = written.outcomes
+            (stored,), announced = await store_batch(graph.tx, context, [prepared[0]], whole=True)
             assert isinstance(stored, RememberResult)  # others are raised
-            graph.changes.written = written
             # Announced memories are those that are gossiped to peers.
-            graph.changes.announced |= {each.memory.id: each for each in announced}
+            graph.new.announced |= {each.memory.id: each for each in announced}
             if hints:
                 await hint_rows.replace(graph.tx, graph.graphs.current, stored.memory.id, hints)
             if apply:

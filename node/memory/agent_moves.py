@@ -29,6 +29,7 @@ from storage.identity import clock
 from storage.identity.access_list import Card
 from storage.identity.clock import ObserveResult
 from storage.identity.keyring import agent_id_of, public_bytes
+from storage.memory_changes import Cause, Version
 from storage.metadata import parse_metadata
 from storage.model import (
     AgentId,
@@ -44,7 +45,6 @@ from storage.model import (
 from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows, scopes, tombstones, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
-from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.memory import (
     history,
     memories,
@@ -54,7 +54,6 @@ from storage.rows.memory import (
     revisions,
     sessions,
 )
-from storage.rows.memory.memories import StoredMemory
 from storage.rows.memory.new_memories import SourceState
 from storage.rows.mesh import deliveries, registry, withdrawals
 from storage.rows.privacy import restrictions
@@ -165,9 +164,7 @@ async def take_memories(
         return 0, len(lines)
     _check_clock(context, max(each.memory.hlc for each in given))
     vectors = await context.embedder.embed([each.memory.searched_text or "-" for each in given])
-    stored = await context.db.transact(_store, context, agent_id, given, vectors)
-    live = [row for row in stored if row.memory.deleted_at is None and row.memory.searched_text]
-    await context.residency.receive(context.db, live)  # into the in-memory index
+    stored = await context.publisher.commit(_store, context, agent_id, given, vectors)
     return len(stored), len(lines) - len(given)
 
 
@@ -195,12 +192,12 @@ async def _store(
     agent_id: AgentId,
     given: Sequence[MovedMemory],
     vectors: NDArray[np.float32],
-) -> list[StoredMemory]:
+) -> list[Memory]:
     own = context.node.node_id
     ids = [each.memory.id for each in given]
     known = {row.id: row for row in await memories.by_ids(tx, ids, lock=True)}
     ended = await _ended(tx, context, agent_id, given)
-    stored: list[StoredMemory] = []
+    stored: list[Memory] = []
     for each, vector in zip(given, vectors, strict=True):
         memory = replace(each.memory, origin_node=own)
         old = known.get(memory.id)
@@ -223,8 +220,13 @@ async def _store(
                 await deliveries.put_holder(
                     tx, memory.id, peer, memory.project_id, agent_id, state="possible"
                 )
-        stored.append(StoredMemory(memory, vector))
-    revisions.log_arrived(tx, [each.memory for each in stored])
+        stored.append(memory)
+        if memory.deleted_at is not None:
+            tx.changes.hide([memory.id], Cause.UNKNOWN)
+        elif memory.searched_text:
+            tx.changes.received.append(Version(memory, vector))
+    await moved_state.complete_arrived(tx, [memory.id for memory in stored])
+    revisions.log_arrived(tx, stored)
     return stored
 
 
@@ -289,9 +291,8 @@ async def adopt_agent(
         agent = await context.registry.adopt(replace(profile, id=agent_id), key)
     await context.db.transact(moved_state.sessions_from_turns, agent_id)
     node_id = context.node.node_id
-    while await context.db.transact(memories.take_over, agent_id, node_id, PAGE):
+    while await context.publisher.commit(memories.take_over, agent_id, node_id, PAGE):
         continue
-    context.notify_mesh()
     return agent
 
 
@@ -334,8 +335,8 @@ async def _follow_card(context: WriteContext, agent_id: AgentId) -> None:
     move = (await context.db.read(scopes.moves)).get(agent_id)
     if move is None or card.hlc <= move.hlc or keys.moving_agent_key(agent_id) is None:
         return
-    while gone := await context.db.transact(_delete_unshared, context, agent_id):
-        await context.residency.forget(gone)
+    while await context.publisher.commit(_delete_unshared, context, agent_id):
+        continue
     await context.db.transact(sessions.delete_of_agent, agent_id)
     await context.db.transact(moved_state.drop_texts, agent_id)
     await context.db.transact(registry.remove_agent, agent_id)
@@ -352,13 +353,14 @@ async def has_moved_on(context: IndexContext, newest: Card) -> bool:
     return newest.home_node != context.node.node_id or move is None or move.hlc > newest.hlc
 
 
-async def _delete_unshared(tx: Tx, context: IndexContext, agent_id: AgentId) -> list[MemoryId]:
+async def _delete_unshared(tx: Tx, context: WriteContext, agent_id: AgentId) -> list[MemoryId]:
     """Purge a page of unshared memories; returns their ids. Those under legal hold are hidden."""
-    await graphs.lock_all(tx, agent_id)  # lock order: knowledge graph first, then memory rows
+    await context.derivations.lock_all(tx, agent_id)
     ids = await memories.unshared_of(tx, agent_id, PAGE)
     held = await tombstones.under_hold(tx, ids)
-    async with derived_memories.purging(tx, ids):
+    rows = await memories.by_ids(tx, ids)
+    async with context.derivations.purging(tx, rows):
         await tombstones.purge(tx, [one for one in ids if one not in held], context.now())
-        rows = await memories.by_ids(tx, sorted(held))
-        await tombstone.purge(tx, rows, now=context.now(), actor=ACTOR, reason=None)
+        kept = [row for row in rows if row.id in held]
+        await tombstone.purge(tx, kept, now=context.now(), actor=ACTOR, reason=None)
     return ids

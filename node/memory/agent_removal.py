@@ -15,7 +15,6 @@ from storage.errors import Conflict
 from storage.model import AgentProfile
 from storage.rows.deletion import deletion_log
 from storage.rows.deletion.scopes import drop_epochs
-from storage.rows.knowledge import graphs
 from storage.rows.memory import sessions
 
 
@@ -43,7 +42,7 @@ async def remove_agent(
     await context.db.transact(deletion_log.note, "agent_removed", (agent.id, purge))
     drop_epochs(context.epochs, agent.id)  # its cached generation numbers, which writes check
     if purge:
-        await context.db.transact(graphs.drop, agent.id)
+        await context.db.transact(context.derivations.drop, agent.id)
         await context.db.transact(sessions.delete_of_agent, agent.id)
     return RemovedAgent(forgotten=count) if purge else RemovedAgent(archived=count)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from functools import partial
@@ -15,24 +15,25 @@ from node.index.context import IndexContext
 from node.memory.clusters import Clusters
 from node.memory.delivery.local import LocalDelivery
 from node.memory.delivery.subscriptions import Subscriptions
+from node.memory.derivations import Derivations
 from node.memory.settings import WriteSettings
 from node.memory.writing.quotas import Usages
 from node.process.fair_queue import PAUSE_FACTOR, FairQueue
 from storage.group_commit import GroupCommit
-from storage.model import MemoryId, ProjectId
+from storage.model import ProjectId
 from storage.rows.deletion.scopes import OpenEpochs, ScopeKey
 from storage.rows.mesh.diffs import DiffRow
-from storage.rows.mesh.repair import Whereabouts
 
 
 @dataclass(kw_only=True)
 class WriteContext(IndexContext):
-    """The settings and queues of writes, and those who are told of them; one for each node."""
+    """The settings and queues of writes; one for each node."""
 
     settings: WriteSettings
     """A reload replaces the object."""
     registry: AgentRegistry
     clusters: Clusters
+    derivations: Derivations
     deliveries: LocalDelivery
     """Passes shared memories to the agents of this node that they concern."""
     subscriptions: Subscriptions
@@ -42,16 +43,10 @@ class WriteContext(IndexContext):
     Thread-safe.
     """
     start_walks: Callable[[Sequence[DiffRow]], AbstractContextManager[PlannedWalks]]
-    """Surrounds the commit of new memories; those whose walks it starts need no `notify_mesh`."""
-    notify_mesh: Callable[[], None]
-    """Called after the commit of memory versions or tombstones to gossip; never blocks."""
-    walk_tombstones: Callable[[Mapping[MemoryId, bytes], Mapping[MemoryId, Whereabouts]], None]
-    """Starts the walks of committed tombstones; never blocks."""
+    """Surrounds the commit of new memories, which then also starts their walks."""
     epochs: dict[ScopeKey, OpenEpochs]
     """Cached erasure generations (epochs) of recently written agent and project pairs."""
     commits: GroupCommit[Any, Any] = field(default_factory=GroupCommit)
-    modifications: FairQueue = field(default_factory=FairQueue)
-    """Held from the change of a row until the hot graph is updated."""
     long_texts: FairQueue = field(default_factory=partial(FairQueue, PAUSE_FACTOR))
     """Held while a long text is stored."""
     usages: Usages = field(default_factory=Usages)

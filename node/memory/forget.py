@@ -17,16 +17,15 @@ from erasure.tombstone import ForgetResult
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
 from node.memory.imports.decisions import marks_to_keep
-from node.memory.soft_delete import soft_delete_rows
-from node.memory.superseding import corrections
-from node.memory.undelete import publish_undeleted, undelete_derived
+from node.memory.soft_delete import delete_again, soft_delete_rows
+from node.memory.undelete import undelete_derived
 from node.memory.writing.versions import revise
 from storage.conversations import TURN
 from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
 from storage.items.values import ITEM
+from storage.memory_changes import Cause
 from storage.model import (
-    AgentId,
     AgentProfile,
     Memory,
     MemoryId,
@@ -36,7 +35,6 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
-from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.memory import history, imported, memories, memory_lists, sessions
 from storage.rows.mesh import repair
 from storage.rows.privacy import restrictions
@@ -73,7 +71,8 @@ async def soft_delete(
 ) -> list[MemoryId]:
     """Soft-delete 1 to 500 memories, which `recover` undoes; returns the ids that were live.
 
-    Derived facts are hidden with them, and peers purge their copies at once. Raises NotFound as
+    Derived facts are hidden with them, and peers purge their copies at once. Those that were
+    deleted already now count as deleted by the caller. Raises NotFound as
     `forget` does, and NotHome for a memory of an agent on another node.
     """
     _check_count(ids)
@@ -87,22 +86,14 @@ async def recover(
 
     The facts that were deleted with it return too. Raises NotFound, StateConflict.
     """
-    touched = [memory_id]
 
-    async def work(tx: Tx) -> list[tuple[Memory, set[AgentId]]]:
-        has_graph = agent.id in context.graph_owners
-        if has_graph:
-            await _lock_graphs(tx, agent)
-        source = await _recover(tx, context, agent, memory_id, actor)
-        derived = await undelete_derived(tx, context, memory_id, actor=actor) if has_graph else []
-        touched.extend(row.id for row, _ in derived)
-        return [source, *derived]
+    async def work(tx: Tx) -> Memory:
+        await _lock_derived(tx, context, agent)
+        memory = await _recover(tx, context, agent, memory_id, actor)
+        await undelete_derived(tx, context, memory, actor=actor)
+        return memory
 
-    restored = await context.residency.change(context.db, touched, work)
-    await publish_undeleted(context, restored)
-    await corrections.settle(context)
-    memory, _ = restored[0]
-    return memory
+    return await context.publisher.commit(work)
 
 
 async def soft_delete_matching(
@@ -116,8 +107,8 @@ async def soft_delete_matching(
 ) -> int:
     """`soft_delete` for all memories of the agent that match; returns the count.
 
-    Expired, archived and superseded ones match too. Commits up to 500 at a time until none
-    matches. Raises InvalidInput without a filter.
+    Expired, archived and superseded ones match too, and so do deleted ones that could return
+    unasked. Commits up to 500 at a time until none matches. Raises InvalidInput without a filter.
     """
 
     async def delete(ids: Sequence[MemoryId]) -> int:
@@ -196,6 +187,7 @@ async def _for_matching(
 ) -> int:
     """Call `delete` on pages of matches until a full scan deletes nothing; returns the total."""
     filters = checked_filters(agent, filters)
+    began = context.now()  # what goes with its source from now on keeps that cause
     total = 0
     before = -1
     while total > before:
@@ -208,6 +200,7 @@ async def _for_matching(
             MAX_IDS,
             after=after,
             deleted=deleted,
+            returning_before=began,
             users=agent.users,
         ):
             check()  # raises when the caller lost its access
@@ -242,26 +235,20 @@ async def _forget_ids(
     *,
     skip_missing: bool = False,
 ) -> ForgetResult:
-    """Forget in one transaction, then update the in-memory index and the mesh."""
-
-    touched = [*ids]
-    whereabouts: dict[MemoryId, repair.Whereabouts] = {}
+    """Forget in one transaction."""
 
     async def work(tx: Tx) -> ForgetResult:
-        has_graph = agent.id in context.graph_owners
-        if has_graph:
-            await _lock_graphs(tx, agent)
+        await _lock_derived(tx, context, agent)
         rows = await _own_rows(tx, agent, ids)
         absent = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
         await _check_forgotten(tx, context, agent, absent)
-        copies = await _abandoned_copies(tx, agent, rows)
-        rows += copies
-        derived = await _derived_rows(tx, rows) if has_graph else []
-        touched.extend(row.id for row in copies + derived)
+        tx.changes.purge(absent)  # the commit that forgot them may have been in doubt
+        rows += await _abandoned_copies(tx, agent, rows)
+        derived = await _derived_rows(tx, context, rows)
         shared = [
             row.id for row in rows + derived if row.announced_at is not None and row.project_id
         ]
-        whereabouts.update(await repair.whereabouts(tx, shared, context.embedder.model_id))
+        tx.changes.whereabouts = await repair.whereabouts(tx, shared, context.embedder.model_id)
         marks = await marks_to_keep(tx, context, rows)
         done = await tombstone.forget(
             tx,
@@ -270,19 +257,14 @@ async def _forget_ids(
             rows,
             actor=actor,
             reason=reason,
-            has_graph=has_graph,
+            purging=context.derivations.purging,
         )
+        tx.changes.tombstones = {**done.tombstones}
         for memory_id, its_marks in marks.items():
             await imported.set_marks(tx, memory_id, its_marks)
         return replace(done, already=tuple(sorted({*done.already, *absent})))
 
-    done = await context.residency.change(context.db, touched, work)
-    await context.residency.forget(sorted(set(touched)))
-    context.walk_tombstones(done.tombstones, whereabouts)
-    if done.enqueued:
-        context.notify_mesh()
-    await corrections.settle(context)
-    return done
+    return await context.publisher.commit(work)
 
 
 async def _soft_delete_ids(
@@ -294,26 +276,24 @@ async def _soft_delete_ids(
     *,
     skip_missing: bool = False,
 ) -> list[MemoryId]:
-    """Soft-delete in one transaction, then update the in-memory index and the mesh."""
-    touched = [*ids]
+    """Soft-delete in one transaction."""
 
     async def work(tx: Tx) -> list[MemoryId]:
-        if agent.id in context.graph_owners:
-            await _lock_graphs(tx, agent)
+        await _lock_derived(tx, context, agent)
         rows = await _own_rows(tx, agent, ids)
         if len(rows) != len(ids) and not skip_missing:
             raise await missing(tx, context, agent, ids)
         rows += await _abandoned_copies(tx, agent, rows)
         erased = await tombstones.existing(tx, [row.id for row in rows])  # a legal hold keeps them
-        live = [row for row in rows if row.deleted_at is None and row.id not in erased]
-        hidden = await soft_delete_rows(tx, context.node, live, actor=actor, reason=reason)
-        touched.extend(hidden)
-        return hidden
+        rows = [row for row in rows if row.id not in erased]
+        hidden = [row.id for row in rows if row.deleted_at is not None]
+        await delete_again(tx, context.node, hidden, actor=actor, reason=reason)
+        live = [row for row in rows if row.deleted_at is None]
+        return await soft_delete_rows(
+            tx, context.node, context.derivations, live, Cause.CALLER, actor=actor, reason=reason
+        )
 
-    deleted = await context.residency.change(context.db, touched, work)
-    await context.residency.hide(deleted)
-    context.notify_mesh()
-    await corrections.settle(context)
+    deleted = await context.publisher.commit(work)
     asked = set(ids)
     return [one for one in deleted if one in asked]
 
@@ -351,17 +331,17 @@ def _belongs_to_colleague(context: IndexContext, agent: AgentProfile, row: Memor
     return text
 
 
-async def _lock_graphs(tx: Tx, agent: AgentProfile) -> None:
-    """Lock the knowledge graphs that the agent acts on; they come before any memory row."""
+async def _lock_derived(tx: Tx, context: WriteContext, agent: AgentProfile) -> None:
+    """Lock the derived data of the users that the agent acts for."""
     if agent.users.all_users:
-        await graphs.lock_all(tx, agent.id)
+        await context.derivations.lock_all(tx, agent.id)
     else:
-        await graphs.lock_user(tx, agent.id, agent.user_id)
+        await context.derivations.lock(tx, agent.id, agent.user_id)
 
 
-async def _derived_rows(tx: Tx, rows: Sequence[Memory]) -> list[Memory]:
-    ids = await derived_memories.derived_from(tx, [row.id for row in rows])
-    return await memories.by_ids(tx, ids, lock=True) if ids else []
+async def _derived_rows(tx: Tx, context: WriteContext, rows: Sequence[Memory]) -> list[Memory]:
+    ids = {*await context.derivations.descendants(tx, rows)} - {row.id for row in rows}
+    return await memories.by_ids(tx, [*ids], lock=True) if ids else []
 
 
 async def _abandoned_copies(tx: Tx, agent: AgentProfile, rows: Sequence[Memory]) -> list[Memory]:
@@ -396,7 +376,7 @@ async def _check_forgotten(
 
 async def _recover(
     tx: Tx, context: WriteContext, agent: AgentProfile, memory_id: MemoryId, actor: str
-) -> tuple[Memory, set[AgentId]]:
+) -> Memory:
     rows = await _own_rows(tx, agent, [memory_id])
     stone = await tombstones.get(tx, memory_id)
     if not rows or (stone is not None and stone.cause == "erase"):
@@ -412,6 +392,7 @@ async def _recover(
     if vector is not None and stone is not None:
         old = await _under_new_id(tx, context, old, vector)
     await history.record(tx, old, "recovered", now=now, changed_by=actor, new_content=old.content)
+    await context.derivations.recovered(tx, [old])
     return await revise(tx, context, old, replace(old, deleted_at=None, updated_by=actor), vector)
 
 

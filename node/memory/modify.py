@@ -9,10 +9,10 @@ from __future__ import annotations
 import json
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from operator import attrgetter
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 import numpy as np
@@ -20,11 +20,9 @@ from numpy.typing import NDArray
 
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
-from node.memory.derived.edited_sources import withdraw_unsupported
 from node.memory.forget import checked_filters, missing
 from node.memory.imports.earlier_imports import Earlier, key_of
-from node.memory.soft_delete import expire_rows
-from node.memory.superseding.marks import Marked
+from node.memory.soft_delete import expire_rows, hide_rows
 from node.memory.superseding.replacement import release
 from node.memory.writing.drafts import (
     DEFAULT_TYPE,
@@ -40,12 +38,13 @@ from node.memory.writing.drafts import (
     with_source_tags,
 )
 from node.memory.writing.versions import revise
-from node.memory.writing.writer import CommittedBatch, RememberResult, publish
+from node.memory.writing.writer import RememberResult
 from storage.content import NormalContent
 from storage.errors import Conflict, InvalidInput, NotFound, StateConflict
 from storage.filters import Filters, real
 from storage.items.sharing import given_stamp, is_deletion, stamp_of
 from storage.items.values import ITEM
+from storage.memory_changes import Cause
 from storage.metadata import have_conflict, merged_metadata
 from storage.model import (
     AgentId,
@@ -59,7 +58,6 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
-from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.maintenance import memory_jobs
 from storage.rows.memory import history, imported, memories, memory_lists, new_memories
 from storage.rows.memory.imported import SourceKey
@@ -68,6 +66,7 @@ from storage.users import UserId
 T = TypeVar("T")
 
 NEVER: Final = datetime.max.replace(tzinfo=UTC)
+EDITED: Final = "Its source was edited"
 BATCH_ROWS = 200
 """Memories per transaction."""
 RECORDED: Final = (
@@ -135,19 +134,12 @@ class _Text(msgspec.Struct, frozen=True):
     vector: NDArray[np.float32] | None
 
 
-@dataclass(frozen=True, slots=True)
-class Changed:
-    """A committed change with what `publish_changes` needs."""
+class Changed(NamedTuple):
+    """A memory after a change."""
 
     memory: Memory
-    vector: NDArray[np.float32] | None
-    """None for a memory without a vector, which is never in the hot graph (in-memory index)."""
-    expired: Sequence[MemoryId] = ()
-    recipients: set[AgentId] = field(default_factory=set)
     before: Memory | None = None
     """The previous version; None if nothing changed."""
-    successors: Sequence[MemoryId] = ()
-    """Memories that no longer replace it."""
 
 
 async def modify(
@@ -176,14 +168,13 @@ async def modify(
             raise VersionConflict(old.hlc)
         return [await _change(tx, context, old, changes, text, actor)]
 
-    return (await _commit(context, agent.id, agent.user_id, [memory_id], actor, work))[0].memory
+    return (await _commit(context, agent.id, agent.user_id, actor, work))[0].memory
 
 
 async def _commit(
     context: WriteContext,
     agent_id: AgentId,
     user_id: UserId | None,
-    ids: Sequence[MemoryId],
     actor: str,
     work: Callable[[Tx], Awaitable[list[Changed]]],
     keep: Collection[bytes] = (),
@@ -192,36 +183,23 @@ async def _commit(
 
     `keep` has the ids of derived facts that came with a new text.
     """
-    touched = [*ids]
 
-    async def with_derived(tx: Tx) -> tuple[list[Changed], list[Changed]]:
-        if agent_id not in context.graph_owners:
-            return await work(tx), []
-        await graphs.lock_user(tx, agent_id, user_id)  # before any memory
-        texts = []
-        derived = []
-        for one in await work(tx):
-            old = one.before
-            new = one.memory
-            withdrawn = []
-            if old is not None and old.content != new.content:
-                withdrawn = await withdraw_unsupported(tx, context, old, new, keep)
-            if old is not None:
-                derived += await _pass_on(tx, context, old, new, actor)
-            texts.append(replace(one, expired=[*one.expired, *withdrawn]))
-            touched.extend(withdrawn)
-        touched.extend(each.memory.id for each in derived)
-        return texts, derived
+    async def with_derived(tx: Tx) -> list[Changed]:
+        await context.derivations.lock(tx, agent_id, user_id)
+        changed = await work(tx)
+        for new, old in changed:
+            if old is None:
+                continue
+            if old.content != new.content:
+                rows = await context.derivations.unsupported(tx, old, new, keep)
+                await hide_rows(tx, context.node, rows, Cause.EDIT, actor=actor, reason=EDITED)
+            await _pass_on(tx, context, old, new, actor)
+        return changed
 
-    async with context.modifications.take(agent_id):
-        texts, derived = await context.residency.change(context.db, touched, with_derived)
-        await publish_changes(context, [*texts, *derived])
-    return texts
+    return await context.publisher.commit_in_turn(agent_id, with_derived)
 
 
-async def _pass_on(
-    tx: Tx, context: WriteContext, old: Memory, new: Memory, actor: str
-) -> list[Changed]:
+async def _pass_on(tx: Tx, context: WriteContext, old: Memory, new: Memory, actor: str) -> None:
     """Give derived memories the new expiry, time, tags and metadata of their source.
 
     Hiding it makes them private. They do not become global again with it, since their agent
@@ -230,12 +208,13 @@ async def _pass_on(
     hides = old.visibility is not new.visibility and new.visibility is not Visibility.GLOBAL
     passed_on = attrgetter("expires_at", "created_at", "tags", "metadata")
     if not hides and passed_on(old) == passed_on(new):
-        return []
-    made = await derived_memories.derived_from(tx, [old.id])
+        return
+    made = await context.derivations.descendants(tx, [old])
+    if not made:
+        return
     erased = await tombstones.existing(tx, made)
     dropped = {*old.tags} - {*new.tags}
     added = [x for x in new.tags if x not in old.tags]
-    changed = []
     for row in await memories.by_ids(tx, made, lock=True):
         is_redated = row.created_at == old.created_at and old.content == new.content
         changes = Changes(
@@ -248,9 +227,7 @@ async def _pass_on(
             metadata=(new.metadata or "") if old.metadata != new.metadata else None,
         )
         if row.id not in erased:
-            done = await _change(tx, context, row, changes, None, actor)
-            changed.append(replace(done, vector=None) if row.deleted_at else done)
-    return changed
+            await _change(tx, context, row, changes, None, actor)
 
 
 def _check(changes: Changes) -> None:
@@ -300,7 +277,7 @@ async def merge(
     planned = changes_from(context, found, draft, last_digest)
     if digest in (None, last_digest) and planned == Changes():
         return RememberResult(found, deduped=True)
-    done = await _commit(context, found.agent_id, found.user_id, [found.id], actor, work, keep)
+    done = await _commit(context, found.agent_id, found.user_id, actor, work, keep)
     old, new = (rows[0], done[0].memory) if done else (found, found)
     merged = tuple(name for name in RECORDED if getattr(old, name) != getattr(new, name))
     return RememberResult(new, deduped=True, merged=merged)
@@ -338,7 +315,7 @@ async def rename_sources(context: WriteContext, found: Sequence[Earlier]) -> Non
 
     for (agent_id, user_id), group in by_owner.items():
         actor = next(iter(group.values())).draft.actor
-        await _commit(context, agent_id, user_id, [*group], actor, work)
+        await _commit(context, agent_id, user_id, actor, work)
 
 
 async def change_items(
@@ -363,7 +340,7 @@ async def change_items(
     for first in range(0, len(drafts), BATCH_ROWS):
         ids = [*drafts][first : first + BATCH_ROWS]
         given = drafts[ids[0]].draft
-        await _commit(context, given.agent_id, given.user_id, ids, given.actor, work)
+        await _commit(context, given.agent_id, given.user_id, given.actor, work)
 
 
 def changes_from(
@@ -493,7 +470,7 @@ async def modify_matching(
         users=agent.users,
     ):
         check()
-        done = await _commit(context, agent.id, agent.user_id, ids, actor, work)
+        done = await _commit(context, agent.id, agent.user_id, actor, work)
         total = total + len(done)
         after = ids[-1]
     return total
@@ -512,13 +489,10 @@ async def archive_all(context: WriteContext, agent: AgentProfile, *, actor: str)
             if row.agent_id == agent.id
         ]
 
-    async with context.modifications.take(agent.id):
-        while ids := await context.db.read(
-            memory_lists.ids_of_agent, agent.id, BATCH_ROWS, readable=True
-        ):
-            done = await context.residency.change(context.db, ids, work)
-            await publish_changes(context, done)
-            total += len(done)
+    while ids := await context.db.read(
+        memory_lists.ids_of_agent, agent.id, BATCH_ROWS, readable=True
+    ):
+        total += len(await context.publisher.commit_in_turn(agent.id, work))
     return total
 
 
@@ -527,24 +501,6 @@ async def _embed(context: WriteContext, text: str) -> _Text:
     if refused := await pop_suppressed(context, {0: content}):  # a text blocked after an erasure
         raise refused[0]
     return _Text(content, as_stored(await context.embedder.embed([content.storage]))[0])
-
-
-async def publish_changes(context: WriteContext, batch: Sequence[Changed]) -> None:
-    """Update the hot graph, peers (the mesh) and subscribers after a commit."""
-    written = CommittedBatch([])
-    graph = context.residency.graph  # residency: the manager of the hot graph
-    if gone := [
-        done.memory.id for done in batch if done.vector is None and done.memory.id in graph
-    ]:
-        await context.residency.make_cold(gone)  # evict them from the hot graph
-    for done in batch:
-        written.expired += done.expired
-        written.replaced += done.successors
-        written.recipients |= done.recipients
-    versions = [(done.memory, done.vector) for done in batch if done.vector is not None]
-    await context.residency.add(versions)
-    await publish(context, written)
-    context.notify_mesh()
 
 
 async def _modifiable(
@@ -593,11 +549,9 @@ async def _change(
     else:
         vector = text.vector
     if new == old:
-        return Changed(old, vector)
-    expired = []
-    released = Marked()
+        return Changed(old)
     if new.source_type != ITEM:  # items are never deduplicated
-        expired = await _expire_duplicate(tx, context, new, now, actor)
+        await _expire_duplicate(tx, context, new, now, actor)
     if text is not None and await tombstones.under_hold(tx, [old.id]):
         raise StateConflict("held", "the memory is under a hold")
     await context.usages.change(tx, context.settings.quotas, old, new)
@@ -605,11 +559,10 @@ async def _change(
     if text is not None and new.source_type != ITEM:
         await memory_jobs.requeue(tx, old.id, itself=True)
         if old.superseded_by is not None:  # its source has a new text, which nothing replaced
-            await release(tx, context, old, released)
+            await release(tx, context, old)
             await memories.supersede(tx, {old.id: None}, now, actor, old.hlc)
             new = replace(new, superseded_by=None, superseded_at=None, corrected=False)
-    new, recipients = await revise(tx, context, old, replace(new, updated_by=actor), vector)
-    return Changed(new, vector, expired, recipients | released.recipients, old, released.ids)
+    return Changed(await revise(tx, context, old, replace(new, updated_by=actor), vector), old)
 
 
 def _apply(old: Memory, changes: Changes, text: _Text | None) -> Memory:
@@ -646,18 +599,15 @@ def _apply(old: Memory, changes: Changes, text: _Text | None) -> Memory:
 
 
 async def _expire_duplicate(
-    tx: Tx, context: IndexContext, new: Memory, now: datetime, actor: str
-) -> list[MemoryId]:
-    """Soft-delete an expired memory with the new text; returns its id.
-
-    Raises StateConflict for a live one.
-    """
+    tx: Tx, context: WriteContext, new: Memory, now: datetime, actor: str
+) -> None:
+    """Soft-delete an expired memory with the new text. Raises StateConflict for a live one."""
     equal = await memories.find_duplicate(tx, new)
     if equal is None:
-        return []
+        return
     if equal.expires_at is None or equal.expires_at > now:
         raise StateConflict("duplicate", "the same text is already stored", equal.id)
-    return await expire_rows(tx, context.node, [equal], actor=actor)
+    await expire_rows(tx, context.node, context.derivations, [equal], actor=actor)
 
 
 async def _record_history(tx: Tx, old: Memory, new: Memory, now: datetime, actor: str) -> None:

@@ -8,11 +8,10 @@ from functools import partial
 
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
-from node.memory.modify import BATCH_ROWS, Changed, publish_changes
+from node.memory.modify import BATCH_ROWS
 from node.memory.writing.versions import revise
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres.pool import Tx
-from storage.rows.knowledge import graphs, mentions
 from storage.rows.memory import earlier_memories, history, memories
 
 
@@ -40,10 +39,7 @@ async def share_earlier(
         work = partial(
             _move, context=context, agent_id=agent_id, project_id=project_id, ids=batch, actor=actor
         )
-        async with context.modifications.take(agent_id):
-            changed = await context.residency.change(context.db, batch, work)
-            await publish_changes(context, changed)
-        total += len(changed)
+        total += await context.publisher.commit_in_turn(agent_id, work)
     return total
 
 
@@ -54,23 +50,22 @@ async def _move(
     project_id: ProjectId,
     ids: Sequence[MemoryId],
     actor: str,
-) -> list[Changed]:
+) -> int:
     model = context.embedder.model_id
     now = context.now()
     epochs = await context.node.scopes.epochs_for_write(tx, agent_id, project_id)
-    await graphs.lock_user(tx, agent_id, None)  # before any memory
+    await context.derivations.lock(tx, agent_id, None)
     await memories.lock_live(tx, ids)
     ids = await earlier_memories.shareable(tx, agent_id, project_id, model, now, ids)
-    await mentions.unlink(tx, ids)
+    await context.derivations.moved(tx, ids)
     await earlier_memories.move(tx, ids, project_id, epochs.project)
-    changed = []
-    for stored in await memories.with_vectors(tx, ids, model):
+    moved = await memories.with_vectors(tx, ids, model)
+    for stored in moved:
         row = stored.memory
         vector = stored.vector
         (cluster,) = context.clusters.place([vector], project_id)
         await memories.replace_vectors(tx, row, model, vector, cluster)
         fields = {"changed": ["project"]}
         await history.record(tx, row, "updated", now=now, changed_by=actor, metadata=fields)
-        new, recipients = await revise(tx, context, row, replace(row, updated_by=actor), vector)
-        changed.append(Changed(new, vector, recipients=recipients))
-    return changed
+        await revise(tx, context, row, replace(row, updated_by=actor), vector)
+    return len(moved)

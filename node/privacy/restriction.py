@@ -7,7 +7,6 @@ nor delete it and retention leaves it alone. Erasures remove it, and data subjec
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from functools import partial
 
 import msgspec
 
@@ -15,7 +14,8 @@ from node.memory.context import WriteContext
 from node.memory.soft_delete import hide_rows
 from node.memory.undelete import undelete_row
 from storage.errors import NotFound
-from storage.model import AgentId, MemoryId, NodeId, id_text
+from storage.memory_changes import Cause
+from storage.model import MemoryId, NodeId, id_text
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import derived_memories
 from storage.rows.memory import memories
@@ -38,11 +38,9 @@ async def restrict(context: WriteContext, ids: Sequence[MemoryId], *, actor: str
     Claims are statements in the knowledge graph. Peers delete their copies. Idempotent. Raises
     NotFound, with nothing changed.
     """
-    touched = [*ids]
 
-    async def work(tx: Tx) -> tuple[Restricted, list[MemoryId]]:
+    async def work(tx: Tx) -> Restricted:
         derived = await derived_memories.derived_from(tx, ids)
-        touched.extend(derived)
         rows = await memories.by_ids(tx, sorted({*ids, *derived}), lock=True)
         found = {row.id for row in rows}
         for memory_id in ids:
@@ -50,16 +48,13 @@ async def restrict(context: WriteContext, ids: Sequence[MemoryId], *, actor: str
                 raise NotFound(f"memory {id_text(memory_id)} not found")
         own = [row for row in rows if context.node.keys.has_agent(row.agent_id)]
         live = [row for row in own if row.deleted_at is None]
-        hidden = await hide_rows(tx, context.node, live, actor=actor, reason=REASON)
-        new = await restrictions.restrict(tx, [row.id for row in own], hidden, context.now())
+        await hide_rows(tx, context.node, live, Cause.RESTRICTION, actor=actor, reason=REASON)
+        new = await restrictions.restrict(tx, [row.id for row in own], context.now())
         done = {row.id for row in own}
         elsewhere = {row.id: row.origin_node for row in rows if row.id not in done}
-        return Restricted(new, elsewhere), hidden
+        return Restricted(new, elsewhere)
 
-    result, hidden = await context.residency.change(context.db, touched, work)
-    await context.residency.hide(hidden)  # from the in-memory index
-    context.notify_mesh()
-    return result
+    return await context.publisher.commit(work)
 
 
 async def lift(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) -> list[MemoryId]:
@@ -71,25 +66,14 @@ async def lift(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) ->
     derived = await context.db.read(derived_memories.released_with, ids)
     restored = []
     for memory_id in sorted({*ids, *derived}):
-        work = partial(_lift, context=context, memory_id=memory_id, actor=actor)
-        recipients = await context.residency.change(context.db, [memory_id], work)
-        if recipients is not None:
+        if await context.publisher.commit(_lift, context, memory_id, actor):
             restored.append(memory_id)
-            await context.residency.readmit(context.db, memory_id)
-            context.deliveries.notify(recipients)
-    context.notify_mesh()
     return restored
 
 
-async def _lift(
-    tx: Tx, context: WriteContext, memory_id: MemoryId, actor: str
-) -> set[AgentId] | None:
-    """Lift one restriction; returns the local agents to notify, None if it stays deleted."""
+async def _lift(tx: Tx, context: WriteContext, memory_id: MemoryId, actor: str) -> bool:
+    """Lift one restriction; False if the memory stays deleted."""
     if not await restrictions.lift(tx, memory_id):
-        return None
+        return False
     (row,) = await memories.by_ids(tx, [memory_id], lock=True)
-    restored = await undelete_row(tx, context, row, actor=actor, reason=REASON)
-    if restored is None:
-        return None
-    _, recipients = restored
-    return recipients
+    return await undelete_row(tx, context, row, actor=actor, reason=REASON)

@@ -25,12 +25,14 @@ from node.index.map_cache import MapCache
 from node.index.residency import Residency
 from node.index.snapshot_schedule import Snapshots
 from node.process.workspace import Workspace
+from node.publisher import Publisher
 from node.search.walk_report import WalkReport
 from node.workers.memory_summary import SummaryFile
 from storage.cold.files import SUFFIX, count_keys
 from storage.cold.segment import Damaged, key_of_id
 from storage.durable_files import sync_folder
 from storage.foreground import pause
+from storage.memory_changes import MemoryChanges
 from storage.model import ID_BYTES, OWNERS, AgentId, MemoryId, Scope, ScopeKind, id_text
 from storage.paths import is_folder
 from storage.postgres.pool import Database
@@ -49,6 +51,7 @@ _MEMMEM: Final = CFUNCTYPE(c_void_p, c_char_p, c_size_t, c_char_p, c_size_t)(("m
 
 def build_tiers(
     db: Database,
+    publisher: Publisher,
     residency: Residency,
     relay: RelayCache,
     profiles: KnownProfiles,
@@ -85,7 +88,7 @@ def build_tiers(
             _words(residency.words),
             _maps(residency.maps),
             _snapshot(snapshots),
-            _cold(cold, residency, rewrites),
+            _cold(cold, publisher, rewrites),
             _agent_files(workspace.agents),
             _summary(summary),
             *others,
@@ -98,6 +101,7 @@ def build_tiers(
 
 
 async def drop_scope(
+    publisher: Publisher,
     residency: Residency,
     relay: RelayCache,
     agents: AgentDirectory,
@@ -106,7 +110,7 @@ async def drop_scope(
     scope: Scope,
 ) -> None:
     """Drop the cached data of a scope whose erasure has begun, and refuse further inserts."""
-    residency.fence(scope)
+    await publisher.publish(MemoryChanges(erased_scope=scope))
     if relay.size_bytes:
         relay.drop(relay.ids_of_scope(scope.id))
     if residency.digests.in_use:
@@ -314,7 +318,7 @@ def _snapshot(snapshots: Snapshots) -> ExternalTier:
     return ExternalTier("file.snapshot", holding, remove, count)
 
 
-def _cold(cold: ColdTier, residency: Residency, rewrites: Callable[[], bool]) -> ExternalTier:
+def _cold(cold: ColdTier, publisher: Publisher, rewrites: Callable[[], bool]) -> ExternalTier:
     """The codes and postings in the cold index. Takes time in proportion to the target."""
     index = cold.index
 
@@ -325,7 +329,7 @@ def _cold(cold: ColdTier, residency: Residency, rewrites: Callable[[], bool]) ->
         except Damaged as error:  # `erase` then deletes all files
             cold.report_damage(error)
             ids = set()
-        trio.from_thread.run_sync(residency.note_erased, target.ids)
+        trio.from_thread.run(publisher.publish, MemoryChanges(erased=[*target.ids]))
         remove(target, ())
         return [memory_id.hex() for memory_id in sorted({*ids, *index.holds(target.ids)})]
 

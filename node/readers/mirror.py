@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 import numpy as np
@@ -23,6 +23,7 @@ from node.runtime.failover import StartAgain
 from node.services import Services
 from storage.cold.segment import Keys, keys_of_ids
 from storage.local_node import LocalNode
+from storage.memory_changes import MemoryChanges, Version
 from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erasure_items, erasures, tombstones
@@ -156,11 +157,11 @@ class Mirror:
             self._deferred_at = time.monotonic()
             removed = list(filter(residency.was_removed, written))
             await residency.make_cold(written)
-            written = removed  # only `receive` lets them back in
+            written = removed  # only `_receive` lets them back in
         for start in range(0, len(written), PAGE_ROWS):
             ids = written[start : start + PAGE_ROWS]
             rows = await self._live_rows(ids)
-            await residency.receive(self._services.db, list(filter(self._differs, rows)))
+            await self._receive(filter(self._differs, rows))
             await self._forget(set(ids) - {row.memory.id for row in rows})
 
     def _differs(self, row: memories.StoredMemory) -> bool:
@@ -178,8 +179,11 @@ class Mirror:
         return [row for row in rows if row.memory.id not in self._hidden]
 
     async def _forget(self, ids: Collection[MemoryId]) -> None:
-        if ids:
-            await self._residency.forget(list(ids))
+        await self._services.index.publisher.follow(MemoryChanges(purged={*ids}))
+
+    async def _receive(self, rows: Iterable[memories.StoredMemory]) -> None:
+        received = [Version(row.memory, row.vector) for row in rows]
+        await self._services.index.publisher.follow(MemoryChanges(received=received))
 
     def _residents_of(self, keys: Keys) -> list[MemoryId]:
         """The residents whose ids have these hashes. Hashes each resident once."""
@@ -216,7 +220,7 @@ class Mirror:
                     return
                 async with self.lock:
                     page = [each for each in cold[start : start + PAGE_ROWS] if each not in graph]
-                    await residency.receive(db, await self._live_rows(page))
+                    await self._receive(await self._live_rows(page))
         has_other_models = await db.read(memories.has_other_vectors, model, now)
         # A row that was deleted meanwhile needs another round.
         is_missing = any(each not in graph and each not in self._hidden for each in ids)

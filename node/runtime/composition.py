@@ -41,9 +41,10 @@ from node.embed.reranker import Reranker
 from node.index.cold_tier import ColdTier
 from node.index.context import IndexContext
 from node.index.eviction import Eviction
+from node.index.following import FollowingResidency
 from node.index.next_cold_index import NextColdIndex
-from node.index.residency import Residency
 from node.index.snapshot_schedule import Snapshots
+from node.knowledge.derivations import GraphDerivations
 from node.knowledge.feedback import learn_from
 from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.model.worker import ModelWorker
@@ -52,11 +53,10 @@ from node.memory.clusters import Clusters
 from node.memory.context import WriteContext
 from node.memory.delivery.local import LocalDelivery
 from node.memory.delivery.subscriptions import Subscriptions
-from node.memory.items import outdated
+from node.memory.followers import Followers
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.memory.settings import Quotas, WriteSettings
-from node.memory.superseding import corrections
 from node.memory.writing.drafts import as_stored
 from node.monitoring.alert_series import create_alert_series
 from node.privacy.finder import SubjectFinder
@@ -65,6 +65,7 @@ from node.process.clock_reserve import ClockReserveKeeper
 from node.process.lifecycle import Lifecycle
 from node.process.roles import Role
 from node.process.workspace import Workspace
+from node.publisher import Publisher
 from node.search.context import SearchContext
 from node.search.mesh.shared_search import search_shared
 from node.search.ranking.signals import WEIGHTS
@@ -88,6 +89,7 @@ from storage.hot.snapshot import SnapshotFolder, SnapshotOwner
 from storage.identity.access_list import AccessList
 from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode, Notifier
+from storage.memory_changes import MemoryChanges, Version
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres import migrate
 from storage.postgres.connector import Target
@@ -242,7 +244,7 @@ class _Parts:
         hot = hot.for_dimension(embedder.dimension)
         self.graph = HotGraph(embedder.dimension, hot, partial(wall_ms, node.wall))
         self.summary_file = SummaryFile(workspace.memory_summary)  # MEMORY.md, the top memories
-        self.residency = Residency(  # keeps the in-memory index (hot graph) up to date
+        self.residency = FollowingResidency(  # keeps the in-memory index (hot graph) up to date
             self.graph,
             node,
             self.model,
@@ -250,6 +252,10 @@ class _Parts:
             mean_words=index.mean_words,
         )
         self.cold = ColdTier(index, db, node, self.metrics.hot, self.residency)
+        followers = Followers(lambda: self.writing, lambda: self.mesh)
+        self.publisher = Publisher(
+            db, partial(self.residency.follow, db, self.cold), followers.in_order()
+        )
 
     @cached_property
     def snapshots(self) -> Snapshots:
@@ -267,6 +273,7 @@ class _Parts:
             settings=self.config.erasure.settings(),
             tiers=build_tiers(  # the places that can contain copies
                 self.db,
+                self.publisher,
                 self.residency,
                 self.relay,
                 self.profiles,
@@ -286,6 +293,7 @@ class _Parts:
             outbox_due=self.outbox_due,
             scope_closed=partial(  # drops the caches of an erased agent or project
                 drop_scope,
+                self.publisher,
                 self.residency,
                 self.relay,
                 self.agents,
@@ -395,7 +403,7 @@ class _Parts:
             self.embedder,
             self.agents,
             self._agents_changed,
-            self.residency.forget,
+            self.publisher,
         )
 
     @cached_property
@@ -406,6 +414,7 @@ class _Parts:
             db=self.db,
             residency=self.residency,
             cold=self.cold,
+            publisher=self.publisher,
             embedder=self.embedder,
             agents=self.agents,
             access=self.access,
@@ -432,12 +441,11 @@ class _Parts:
             settings=write_settings(self.config),
             registry=self.registry,
             clusters=self.clusters,
+            derivations=GraphDerivations(self.node, self.index.graph_owners),
             deliveries=self.deliveries,
             subscriptions=self.subscriptions,
             walk_energy=self.mesh.audience.walk_energy,
             start_walks=self.mesh.walk_starts.starting,
-            notify_mesh=self.mesh.wake,
-            walk_tombstones=self.mesh.tombstone_walks.start,
             epochs=self.epochs,
         )
 
@@ -482,15 +490,12 @@ class _Parts:
 
     async def _forgotten(self, ids: Sequence[MemoryId]) -> None:
         """Callback: a peer's deletions were committed."""
-        await self.residency.forget(ids)
-        await corrections.settle(self.writing)
+        await self.publisher.publish(MemoryChanges(purged={*ids}))
 
     async def _stored(self, rows: Sequence[StoredMemory]) -> None:
         """Callback: memories from a peer were committed."""
-        await self.residency.receive(self.db, rows)
-        await corrections.settle(self.writing)
-        await outdated.settle_copies(self.writing, (row.memory for row in rows))
-        self.deliveries.notify_stored(rows)
+        received = [Version(row.memory, row.vector) for row in rows]
+        await self.publisher.publish(MemoryChanges(received=received))
 
     async def _embed(self, texts: Mapping[int, str]) -> Mapping[int, Vectors]:
         """Callback: a peer sent memories that are signed for another model."""

@@ -22,12 +22,14 @@ import trio
 from erasure import repeated, sealed_evidence, tombstone, users
 from erasure.logged_scopes import LoggedScope
 from node.access.tokens import MAX_TTL_S
+from node.knowledge.derivations import GraphDerivations
 from node.memory.soft_delete import soft_delete_rows
 from node.runtime import late_replay
 from storage.errors import StartRefused
 from storage.identity import records
 from storage.identity.records import FenceBody, SelectionFence, UserFence
 from storage.local_node import LocalNode
+from storage.memory_changes import Cause
 from storage.model import MemoryId, ProjectId, Scope, ScopeKind
 from storage.postgres.database_errors import ConstraintViolated
 from storage.postgres.pool import Database, Tx
@@ -69,8 +71,8 @@ class Entry:
     node: LocalNode
     number: int
     outlook: Outlook
-    hidden: list[MemoryId] = field(default_factory=list)
-    """The memories that this entry has soft-deleted so far."""
+    without_cause: list[MemoryId] = field(default_factory=list)
+    """The memories that the step `deleted` of this entry has soft-deleted."""
 
     def unrecovered(self, ids: Sequence[MemoryId]) -> list[MemoryId]:
         """Those of the memories that no later entry recovers."""
@@ -231,7 +233,7 @@ async def _shared(entry: Entry, value: Any) -> None:
             async with tx.savepoint():
                 await move()
         except ConstraintViolated:  # the project has the same text, as one of them lost an edit
-            await memories.soft_delete(tx, [memory_id], entry.node.wall(), ACTOR)
+            await memories.soft_delete(tx, [memory_id], entry.node.wall(), ACTOR, Cause.UNKNOWN)
             await move()
 
 
@@ -253,15 +255,27 @@ async def _purged(entry: Entry, ids: Sequence[MemoryId]) -> None:
     await tombstone.purge_with_derived(tx, entry.node, rows, actor=ACTOR)
 
 
+async def _hidden(entry: Entry, value: Any) -> None:
+    cause, logged = msgspec.convert(value, tuple[Cause, list[MemoryId]])
+    ids = entry.unrecovered(logged)
+    await _soft_delete(entry, ids, cause)
+    await memories.set_cause(entry.tx, ids, cause)  # of those that were hidden already
+
+
 async def _deleted(entry: Entry, ids: Sequence[MemoryId]) -> None:
+    """The step of release 0.7 and earlier, which has no cause."""
+    entry.without_cause += await _soft_delete(entry, entry.unrecovered(ids), Cause.UNKNOWN)
+
+
+async def _soft_delete(entry: Entry, ids: Sequence[MemoryId], cause: Cause) -> list[MemoryId]:
     tx = entry.tx
     node = entry.node
-    rows = await memories.by_ids(tx, entry.unrecovered(ids), lock=True)
-    live = [row for row in rows if row.deleted_at is None]
+    live = [row for row in await memories.by_ids(tx, ids, lock=True) if row.deleted_at is None]
     own = [row for row in live if node.keys.has_agent(row.agent_id)]
     others = [row.id for row in live if not node.keys.has_agent(row.agent_id)]
-    entry.hidden += await soft_delete_rows(tx, node, own, actor=ACTOR)
-    entry.hidden += await memories.soft_delete(tx, others, node.wall(), ACTOR)
+    derivations = GraphDerivations(node, {row.agent_id for row in own})
+    hidden = await soft_delete_rows(tx, node, derivations, own, cause, actor=ACTOR)
+    return hidden + await memories.soft_delete(tx, others, node.wall(), ACTOR, cause)
 
 
 async def _recovered(entry: Entry, ids: Sequence[MemoryId]) -> None:
@@ -269,7 +283,9 @@ async def _recovered(entry: Entry, ids: Sequence[MemoryId]) -> None:
 
 
 async def _restricted(entry: Entry, ids: Sequence[MemoryId]) -> None:
-    await restrictions.restrict(entry.tx, entry.unrecovered(ids), entry.hidden, entry.node.wall())
+    ids = entry.unrecovered(ids)
+    await memories.set_cause(entry.tx, [*{*ids} & {*entry.without_cause}], Cause.RESTRICTION)
+    await restrictions.restrict(entry.tx, ids, entry.node.wall())
 
 
 async def _user_restricted(entry: Entry, value: Any) -> None:
@@ -352,6 +368,7 @@ STEPS: Final[Mapping[str, Callable[[Entry, Any], Awaitable[object]]]] = {
     "edited": lambda entry, x: revisions.mark_outdated(entry.tx, x, entry.node.wall(), ACTOR),
     "request": _request,
     "purged": _purged,
+    "hidden": _hidden,
     "deleted": _deleted,
     "recovered": _recovered,
     "sessions": lambda entry, ids: sessions.delete(entry.tx, entry.node.removal(), ids),

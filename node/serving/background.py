@@ -223,7 +223,8 @@ async def _follow_roster(services: Services) -> None:
 async def finish_forgets(services: Services) -> None:
     """Purge memories whose forget was interrupted, or whose erasure has sent no notice."""
     while True:
-        done = await services.db.transact(finish_unpurged, services.local, UNPURGED_BATCH)
-        await services.index.residency.forget(done)
+        done = await services.index.publisher.commit(
+            finish_unpurged, services.local, UNPURGED_BATCH
+        )
         if len(done) < UNPURGED_BATCH:
             return

@@ -12,9 +12,10 @@ from node.memory.writing import writer
 from node.memory.writing.drafts import Draft, PreparedDraft, prepare
 from node.memory.writing.late_writes import marks_of
 from node.memory.writing.remember import has_long, long_text_lock, merged_results
-from node.memory.writing.writer import CommittedBatch, Outcome
+from node.memory.writing.writer import Outcome
 from node.sessions.endings import Guess
 from storage.group_commit import CommitItem, GroupCommit
+from storage.memory_changes import MemoryChanges
 from storage.model import Memory
 from storage.postgres.pool import Tx
 from storage.rows.memory import sessions
@@ -34,7 +35,7 @@ class _Committed(NamedTuple):
     appends: Sequence[_Append]
     sessions: Sequence[Session | None]
     """None for an append whose guess was wrong."""
-    written: CommittedBatch
+    outcomes: Sequence[Outcome]
 
 
 _Result = tuple[Session, list[Outcome]] | None
@@ -73,22 +74,21 @@ class TurnCommits:
             results = await merged_results(context, prepared, outcomes)
         return session, [each.memory for each in results]
 
-    async def _commit(self, appends: Sequence[_Append]) -> _Committed:
-        drafts = [draft for each in appends for draft in each.drafts]
-        async with writer.writing(self._context, drafts):
-            return await self._context.db.transact(self._write, appends)
+    async def _commit(self, appends: Sequence[_Append]) -> tuple[_Committed, MemoryChanges]:
+        self._context.db.check_space()
+        return await self._context.publisher.transact(self._write, appends)
 
     async def _write(self, tx: Tx, appends: Sequence[_Append]) -> _Committed:
         are_right = await self._check_guesses(tx, appends)
         accepted = [each for each, is_right in zip(appends, are_right, strict=True) if is_right]
         if not accepted:
-            return _Committed(appends, [None] * len(appends), CommittedBatch([]))
+            return _Committed(appends, [None] * len(appends), [])
         drafts = [draft for each in accepted for draft in each.drafts]
-        written, announced = await writer.store_batch(tx, self._context, drafts, whole=True)
+        outcomes, announced = await writer.store_batch(tx, self._context, drafts, whole=True)
         rows = iter(await sessions.open_sessions(tx, [each.activity for each in accepted]))
-        written.recipients |= await self._context.deliveries.deliver(tx, announced)
+        await self._context.deliveries.deliver(tx, announced)
         found = [next(rows) if is_right else None for is_right in are_right]
-        return _Committed(appends, found, written)
+        return _Committed(appends, found, outcomes)
 
     async def _check_guesses(self, tx: Tx, appends: Sequence[_Append]) -> list[bool]:
         """For each append, whether it has a right guess or none."""
@@ -101,10 +101,12 @@ class TurnCommits:
         stored = iter(await sessions.endings(tx, asked, self._context.now()) if asked else ())
         return [each.guess is None or each.guess.holds_for(next(stored)) for each in appends]
 
-    async def _publish(self, committed: _Committed) -> list[_Result]:
+    async def _publish(self, done: tuple[_Committed, MemoryChanges]) -> list[_Result]:
+        committed, changes = done
         # Users' turns get no links in the graph, so loading them later would only cost more.
-        may_defer = all(each.activity.key.user_id is None for each in committed.appends)
-        outcomes = iter(await writer.publish(self._context, committed.written, may_defer=may_defer))
+        changes.may_stay_cold = all(each.activity.key.user_id is None for each in committed.appends)
+        await self._context.publisher.publish(changes)
+        outcomes = iter(committed.outcomes)
         results: list[_Result] = []
         for append, session in zip(committed.appends, committed.sessions, strict=True):
             if session is None:

@@ -157,7 +157,7 @@ class Retention:
         self._context = context
         self._node = context.node
         self._db = context.db
-        self._residency = context.residency
+        self._publisher = context.publisher
         self._settings = settings
         self._ttls = EnforcedTtls()
         self._stored_ttls: dict[str, int] | None = None
@@ -539,9 +539,7 @@ class Retention:
         limit = self._limit
         while True:
             wanted = min(EXPIRED_ROWS, limit - done)
-            hidden = await self._db.transact(self._soft_delete_expired, at.now, wanted)
-            with trio.CancelScope(shield=True):
-                await self._residency.hide(hidden)
+            hidden = await self._publisher.commit(self._soft_delete_expired, at.now, wanted)
             done += len(hidden)
             if len(hidden) < wanted or done >= limit:  # derived memories count too
                 return done
@@ -549,26 +547,23 @@ class Retention:
 
     async def _soft_delete_expired(self, tx: Tx, before: datetime, limit: int) -> list[MemoryId]:
         expired = await retention.expired(tx, before, limit)
-        return await expire_rows(tx, self._node, expired, actor="retention")
+        return await expire_rows(
+            tx, self._node, self._context.derivations, expired, actor="retention"
+        )
 
     async def _drop_tasks(self, at: Cutoffs) -> int:
         """Delete finished tasks from the graph; the facts stored about them are soft-deleted."""
-        count, hidden = await self._db.transact(self._delete_tasks, at.now, self._limit)
-        with trio.CancelScope(shield=True):
-            await self._residency.hide(hidden)
-        return count
+        return await self._publisher.commit(self._delete_tasks, at.now, self._limit)
 
-    async def _delete_tasks(
-        self, tx: Tx, before: datetime, limit: int
-    ) -> tuple[int, list[MemoryId]]:
+    async def _delete_tasks(self, tx: Tx, before: datetime, limit: int) -> int:
         due = await tasks.due(tx, before, limit)
         if not due:
-            return 0, []
+            return 0
         rows = await memories.by_ids(tx, await tasks.texts(tx, due), lock=True)
         live = [row for row in rows if row.deleted_at is None]
-        hidden = await expire_rows(tx, self._node, live, actor="retention")
+        await expire_rows(tx, self._node, self._context.derivations, live, actor="retention")
         await tasks.delete(tx, due)
-        return len(due), hidden
+        return len(due)
 
     async def _drop_session_records(self, at: Cutoffs) -> int:
         contexts = await self._run(sessions.drop_contexts, at.recalls)
@@ -617,18 +612,16 @@ class Retention:
         return len(ended)
 
     async def _drop_vectors(self, at: Cutoffs) -> int:
+        graph = self._context.residency.graph  # its hidden vectors are overwritten a few at a time
         for part in slices(self._due_ids, OVERWRITTEN_ROWS):
-            if await trio.to_thread.run_sync(self._residency.graph.forget, part):  # vectors in RAM
+            if await trio.to_thread.run_sync(graph.forget, part):
                 await trio.sleep(DELAY_S)
-        await self._residency.forget(self._due_ids)  # once, since it scans the full-text index
         removed: int = await self._db.transact(
             retention.drop_vectors, self._due_ids, at.soft_deleted
         )
         return removed
 
     async def _drop_deleted(self, at: Cutoffs) -> int:
-        derived: list[MemoryId] = []
-
         async def purge(tx: Tx) -> PurgedBatch:
             rows = await retention.lock_for_purge(tx, self._due_ids, at.soft_deleted)
             ids = [row.id for row in rows]
@@ -636,14 +629,11 @@ class Retention:
             purged = await tombstone.purge_with_derived(
                 tx, self._node, rows, actor="retention", with_event=False
             )
-            derived[:] = purged.derived.gone
             gone = [one for one in ids if one not in purged.kept]
             await retention.drop_recipients(tx, gone)
             return PurgedBatch(len(gone), mentions, purged.entities)
 
-        self._purged = await self._residency.change(self._db, derived, purge)
-        if derived:
-            await self._residency.forget(derived)
+        self._purged = await self._publisher.commit(purge)
         return self._purged.memories
 
     async def _report_mentions(self, at: Cutoffs) -> int:

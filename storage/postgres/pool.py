@@ -37,6 +37,7 @@ import trio
 from storage.activity import Activity
 from storage.errors import StartRefused
 from storage.foreground import PAUSES_FOR
+from storage.memory_changes import MemoryChanges
 from storage.postgres.asyncio_thread import AsyncioThread, AsyncioThreadClosed
 from storage.postgres.connector import NotConnected, Target, connect, dial, prepare_session
 from storage.postgres.database_errors import (
@@ -142,6 +143,8 @@ class Tx:
     def __init__(self, connection: asyncpg.Connection) -> None:
         self._connection = connection
         self.deletions: list[tuple[str, Any]] = []
+        self.changes = MemoryChanges()
+        """What its statements have done to memories."""
         self.written: set[str] = set()
         """The tables that its statements write to; see `TableChanges`."""
 
@@ -203,10 +206,12 @@ class Tx:
         """Undo what the body did when it raises; the transaction can go on. May be nested."""
         await _translated(self._connection.execute, "SAVEPOINT body")
         logged = len(self.deletions)
+        changes = self.changes.copy()
         try:
             yield
         except Exception:
             del self.deletions[logged:]
+            self.changes = changes
             await _translated(self._connection.execute, "ROLLBACK TO body; RELEASE body")
             raise
         await _translated(self._connection.execute, "RELEASE body")

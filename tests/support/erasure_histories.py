@@ -36,6 +36,7 @@ from node.sessions.profile import read_claims
 from storage.errors import ScopeErased, Tombstoned
 from storage.filters import NO_FILTERS
 from storage.identity import records
+from storage.memory_changes import MemoryChanges, Version
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Scope, id_text, selection_of
 from storage.rows.deletion.packed_envelopes import unpack
 from storage.rows.maintenance import reembed_rows, retention
@@ -302,7 +303,8 @@ class History:
         for order in self.orders.values():
             if not order.request.memories and reached(order.state, State.QUIESCED):
                 rows = [(one.row, one.diff.vector) for one in late if one.row.id in order.ids]
-                await self.home.context.residency.add(rows)
+                added = {row.id: Version(row, vector) for row, vector in rows}
+                await self.home.context.publisher.publish(MemoryChanges(added=added))
 
     async def reload(self, n: int) -> None:
         """Evict a memory, and ask for all that ever were."""

@@ -61,6 +61,7 @@ async def withdraw(tx: Tx, node: LocalNode, rows: Sequence[Memory]) -> None:
 async def send_to_holders(tx: Tx, node: LocalNode, versions: Sequence[Version]) -> None:
     """Add an outbox row for each peer with a copy, except a version's origin and sender."""
     await outbox.enqueue_versions(tx, versions, node.node_id, node.wall())
+    tx.changes.has_queued_for_peers |= bool(versions)
 
 
 def as_row(body: WithdrawalBody, wire: bytes) -> Withdrawal:

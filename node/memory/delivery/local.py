@@ -20,6 +20,7 @@ from gossip.hooks import Announced
 from node.memory.delivery.listeners import Listener, Listeners, is_wanted
 from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
+from storage.memory_changes import MemoryChanges
 from storage.model import Memory, MemoryId, MemoryKind, Resident, Visibility
 from storage.postgres.pool import Tx
 from storage.rows.memory.memories import StoredMemory
@@ -63,16 +64,16 @@ class LocalDelivery:
         announced = [self.announced(each.memory, each.vector, each.diff) for each in new]
         return [one for one in announced if one and self._recipients(self.listeners, one, set())]
 
-    async def deliver(self, tx: Tx, batch: Sequence[Announced]) -> set[FeedId]:
-        """Write delivery rows for memories stored in this transaction; returns the recipients.
+    async def deliver(self, tx: Tx, batch: Sequence[Announced]) -> None:
+        """Write delivery rows for memories stored in this transaction.
 
         Call it last, since the feeds stay locked until the commit. An agent that was erased or
         moved gets nothing.
         """
-        return {row.feed for row in await self._write(tx, self.listeners, batch)}
+        await self._write(tx, self.listeners, batch)
 
     async def deliver_copies(self, tx: Tx, batch: Sequence[Announced]) -> None:
-        """`deliver` for the memories of peers; `notify_stored` follows the commit."""
+        """`deliver` for the memories of peers, whose commits are published as `received`."""
         if len(self._unnotified) > MAX_UNNOTIFIED:
             self._unnotified = {}
         for row in await self._write(tx, self.listeners, batch):
@@ -126,17 +127,14 @@ class LocalDelivery:
         nearest = listeners.nearest(from_q8(announced.q8))
         return [one for one in readers if one.feed in following or is_wanted(one, memory, nearest)]
 
-    def notify(self, recipients: Iterable[FeedId]) -> None:
-        """Wake the subscribers of these feeds after the commit of their deliveries."""
+    def notify(self, changes: MemoryChanges) -> None:
+        """Wake the subscribers of the feeds that a commit has delivered to."""
+        recipients = {*changes.recipients}
+        for each in changes.received:
+            recipients.update(self._unnotified.pop(each.memory.id, ()))
         for feed in recipients:
-            waiting = self._waiting.pop(feed, None)
-            if waiting is not None:
+            if (waiting := self._waiting.pop(feed, None)) is not None:
                 waiting.set()
-
-    def notify_stored(self, rows: Iterable[StoredMemory]) -> None:
-        """Wake the subscribers that memories from peers were delivered to."""
-        for row in rows:
-            self.notify(self._unnotified.pop(row.memory.id, ()))
 
     def next_delivery(self, feed: FeedId) -> trio.Event:
         """An event that the feed's next `notify` sets; get it before reading the rows."""

@@ -17,6 +17,7 @@ from node.memory.writing.drafts import Draft, prepare
 from storage.errors import MnemeshError
 from storage.items.sharing import is_shared_item, stamp_of
 from storage.items.values import deletion_options
+from storage.memory_changes import Cause
 from storage.model import ITEM, Hlc, Memory, MemoryId, ReadPolicy
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
@@ -70,13 +71,8 @@ async def review(context: WriteContext) -> None:
 async def _delete_replaced(context: WriteContext, places: Collection[Place]) -> None:
     found = await context.db.read_committed(items.replaced, context.node.node_id, places)
     versions = {item.id: item.version for item in found if _owner_reads_newer(context, item)}
-    if not versions:
-        return
-    deleted = await context.residency.change(
-        context.db, [*versions], lambda tx: _hide_unchanged(tx, context, versions)
-    )
-    await context.residency.hide(deleted)
-    context.notify_mesh()
+    if versions:
+        await context.publisher.commit(_hide_unchanged, context, versions)
 
 
 def _owner_reads_newer(context: WriteContext, item: Replaced) -> bool:
@@ -88,12 +84,10 @@ def _owner_reads_newer(context: WriteContext, item: Replaced) -> bool:
     return viewer.policy is ReadPolicy.SHARED or not viewer.group.isdisjoint(item.later_writers)
 
 
-async def _hide_unchanged(
-    tx: Tx, context: WriteContext, versions: Mapping[MemoryId, Hlc]
-) -> list[MemoryId]:
+async def _hide_unchanged(tx: Tx, context: WriteContext, versions: Mapping[MemoryId, Hlc]) -> None:
     rows = await memories.lock_live(tx, [*versions])
     unchanged = [row for row in rows if row.hlc == versions[row.id]]
-    return await hide_rows(tx, context.node, unchanged, actor=ACTOR, reason=REASON)
+    await hide_rows(tx, context.node, unchanged, Cause.NEWER_ITEM, actor=ACTOR, reason=REASON)
 
 
 async def _turn_into_deletion(context: WriteContext, item: Memory) -> None:

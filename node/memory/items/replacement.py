@@ -10,9 +10,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from node.memory.context import WriteContext
-from node.memory.modify import RECORDED, Changed, change_items, publish_changes
+from node.memory.modify import RECORDED, change_items
 from node.memory.settings import Quotas
 from node.memory.writing.drafts import PreparedDraft
+from storage.memory_changes import MemoryChanges
 from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.database_errors import CommitUnknown
 from storage.rows.deletion.scopes import OpenEpochs
@@ -61,16 +62,19 @@ async def _replace_private(
     if not values:
         return unchanged
     given = [value for value, _ in values.values()]
-    async with context.modifications.take(found[0][0].agent_id):
+    changes = MemoryChanges(are_in_order=True)
+    async with context.publisher.turns.take(found[0][0].agent_id):
         try:
             done = await items.replace_autocommit(
                 context.db, context.embedder.model_id, given, epochs.expected
             )
         except CommitUnknown:
-            await context.residency.make_cold([*values])  # drops them from the in-memory index
+            await context.publisher.publish_doubt(MemoryChanges(marked={*values}))
             raise
-        stored = [Changed(value.item.memory, value.item.vector) for value in given]
-        await publish_changes(context, [each for each in stored if each.memory.id in done])
+        for value in given:
+            if value.item.memory.id in done:
+                changes.revise(value.item.memory, value.item.vector)
+        await context.publisher.publish(changes)
     return unchanged | done
 
 

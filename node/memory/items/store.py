@@ -6,18 +6,18 @@ With `shared`, a call concerns the keys of the whole project; see `storage/items
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence, Sized
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Sized
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Final, TypeAlias
 
 import msgspec
-import trio
 
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
-from node.memory.forget import soft_delete
+from node.memory.forget import MAX_IDS, soft_delete
 from node.memory.items import outdated
 from node.memory.items.replacement import replace_items
 from node.memory.writing.drafts import Draft, prepare
@@ -268,15 +268,32 @@ async def delete(
     """Soft-delete the items under these keys; returns how many existed."""
     stored = [_stored_key(key) for key in keys]
     _check_count(stored)
-    found = await _values(context, agent, stored)
-    if not found:
-        return 0
-    try:
-        return len(
-            await soft_delete(context, agent, [each.memory.id for each in found], actor=actor)
-        )
-    except NotFound:  # one was purged meanwhile
-        return await delete(context, agent, keys, actor=actor)
+    find = partial(items.deletable, agent=agent, places=stored, with_live=True)
+    return await _delete_found(context, agent, find, actor)
+
+
+async def clear(
+    context: WriteContext, agent: AgentProfile, namespace: Sequence[str], *, actor: str = "api"
+) -> int:
+    """Soft-delete the agent's items in a namespace and below; returns how many existed."""
+    find = partial(items.deletable_below, agent=agent, prefix=namespace_text(namespace))
+    return await _delete_found(context, agent, find, actor)
+
+
+async def _delete_found(
+    context: WriteContext,
+    agent: AgentProfile,
+    find: Callable[..., Awaitable[list[MemoryId]]],
+    actor: str,
+) -> int:
+    """Delete the pages of ids that `find` returns. Only those count that were live."""
+    total = 0
+    while ids := await context.db.read_committed(find, now=context.now(), limit=MAX_IDS):
+        with suppress(NotFound):  # one was purged meanwhile, so the page is read again
+            total += len(await soft_delete(context, agent, ids, actor=actor))
+            if len(ids) < MAX_IDS:
+                break
+    return total
 
 
 async def delete_shared(
@@ -288,6 +305,9 @@ async def delete_shared(
     viewer = context.agents.viewer(agent)
     found = await _values(context, viewer, stored)
     count = len(found)
+    if unset := [*stored.keys() - map(_key_of, found)]:  # a rule may have deleted their values
+        find = partial(items.deletable, agent=agent, places=unset, with_live=False)
+        await _delete_found(context, agent, find, actor)
     private = [item for item in found if item.memory.visibility is Visibility.PRIVATE]
     if private:  # no colleague may learn of a key that only had a private value
         await delete(context, agent, [stored[_key_of(item)] for item in private], actor=actor)
@@ -339,9 +359,7 @@ def _ttl(options: str | None) -> timedelta | None:
 async def _extend(context: IndexContext, ends: dict[MemoryId, datetime]) -> None:
     """Postpone expiries locally; replicas at peers keep the expiry they were sent."""
     if ends:
-        await context.residency.change(context.db, list(ends), partial(items.extend, ends=ends))
-        with trio.CancelScope(shield=True):
-            await context.residency.refresh(context.db, list(ends))  # updates the in-memory index
+        await context.publisher.commit(items.extend, ends)
 
 
 def _stored_key(key: Key) -> Place:

@@ -116,18 +116,26 @@ class PutItemsInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class DeleteItemsInput(Input):
-    """Items by namespace and key; with `shared`, those of colleagues too."""
+    """Items by namespace and key; with `shared`, those of colleagues too.
+
+    Instead of `keys`, a `namespace` names all of the agent's own items in it and below it.
+    """
+
+    keys: Annotated[list[KeyInput], Field(min_length=1, max_length=MAX_KEYS)] | None = None
+    shared: bool = False
+    agent_id: Name | None = None
+    user_id: User = None
+    namespace: Labels = ()  # type: ignore[assignment]
+
+
+@dataclass(slots=True, kw_only=True)
+class GetItemsInput(Input):
+    """Items by namespace and key; with `refresh_ttl` their lifetimes restart."""
 
     keys: Annotated[list[KeyInput], Field(min_length=1, max_length=MAX_KEYS)]
     shared: bool = False
     agent_id: Name | None = None
     user_id: User = None
-
-
-@dataclass(slots=True, kw_only=True)
-class GetItemsInput(DeleteItemsInput):
-    """Items by namespace and key; with `refresh_ttl` their lifetimes restart."""
-
     refresh_ttl: bool = True
 
 
@@ -287,12 +295,19 @@ async def get_items(call: Call, given: GetItemsInput) -> list[FoundItem]:
     idempotent=True,
 )
 async def delete_items(call: Call, given: DeleteItemsInput) -> int:
-    """Delete items by key; returns how many existed."""
+    """Delete items by key, or a whole namespace; returns how many existed."""
+    context = call.services.writing
+    agent = call.agent(given.agent_id)
+    actor = call.credential.actor
+    if given.namespace and (given.keys or given.shared):
+        raise InvalidInput("namespace cannot be combined with keys or shared")
+    if given.namespace:
+        return await store.clear(context, agent, given.namespace, actor=actor)
+    if not given.keys:
+        raise InvalidInput("keys or namespace is required")
     keys = list(dict.fromkeys(each.place for each in given.keys))
     delete = store.delete_shared if given.shared else store.delete
-    return await delete(
-        call.services.writing, call.agent(given.agent_id), keys, actor=call.credential.actor
-    )
+    return await delete(context, agent, keys, actor=actor)
 
 
 def _item_page(call: Call, given: SearchItemsInput, found: list[FoundItem]) -> ItemList:

@@ -48,7 +48,7 @@ from node.memory.operations.writes import (
     make_draft,
     outcomes_of,
 )
-from node.memory.superseding import corrections
+from node.memory.superseding import replacement
 from node.memory.writing.drafts import Draft
 from node.memory.writing.quotas import MAX_SCOPES, Usages
 from node.memory.writing.remember import check_drafts, remember_batch, turn_source
@@ -370,7 +370,7 @@ async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
     await rename_sources(context, [one for one in plan.earlier.values() if not one.changes_user])
     outcomes = await plan.outcomes(partial(remember_batch, context))
     if any(each.exported for each in drafts):
-        await corrections.adopt(context)
+        await replacement.adopt(context)
     for at, each in plan.earlier.items():
         if each.changes_user and isinstance(outcomes[at], RememberResult):
             await _finish_move(call, each)

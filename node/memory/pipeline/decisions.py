@@ -9,17 +9,15 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import msgspec
-import trio
 
 from node.index.context import IndexContext
 from node.index.correction_index import Predecessor
 from node.memory.context import WriteContext
-from node.memory.superseding import corrections, marks
+from node.memory.superseding import marks
 from node.memory.superseding.replacement import release, take_over
 from storage.errors import Conflict, NotFound, StateConflict
-from storage.model import AgentId, AgentProfile, Memory, MemoryId
+from storage.model import AgentProfile, Memory, MemoryId
 from storage.postgres.pool import Tx
-from storage.rows.knowledge import graphs
 from storage.rows.maintenance import memory_jobs
 from storage.rows.maintenance.memory_jobs import DecisionRow
 from storage.rows.memory import memories, memory_lists
@@ -54,80 +52,49 @@ async def resolve(
     Idempotent. Raises NotFound without a decision, Conflict when another memory superseded the
     earlier one, and ScopeErased.
     """
-    recipients: set[AgentId] = set()
-    targets: list[MemoryId] = []
 
     async def work(tx: Tx) -> DecisionWithMemories:
-        recipients.clear()
         rows = await memory_jobs.decisions(tx, agent, memory_id=memory_id)
         if not rows:
             raise NotFound("the pipeline has made no decision about this memory")
-        await graphs.lock_user(tx, agent.id, agent.user_id)  # before any memory
+        await context.derivations.lock(tx, agent.id, agent.user_id)
         await memories.by_ids(tx, [memory_id, rows[0].target_id], lock=True)
         found = await _with_memories(tx, context, agent, rows)
         if not found:
             raise NotFound("memory not found")
         (decided,) = found
         old = decided.target
-        targets[:] = [old.id]
         if old.superseded_by not in (None, memory_id):
             raise Conflict("another memory has replaced the earlier one")
         # Reads the generations (epochs) of the agent and project; raises if one was erased.
         await context.node.scopes.epochs_for_write(tx, old.agent_id, old.project_id)
         if replaces and old.superseded_by is None:
-            targets[:], notified = await supersede(tx, context, old, decided.memory, actor)
-            recipients.update(notified)
+            await supersede(tx, context, old, decided.memory, actor)
         await memory_jobs.settle(tx, memory_id, "replaced" if replaces else "kept")
         if not replaces and old.superseded_by is not None:
-            targets[:], notified = await restore(tx, context, old, actor)
-            recipients.update(notified)
+            await restore(tx, context, old, actor)
         rows = await memory_jobs.decisions(tx, agent, memory_id=memory_id)
         return (await _with_memories(tx, context, agent, rows))[0]
 
-    async with context.modifications.take(agent.id):
-        decided: DecisionWithMemories = await context.residency.change(context.db, targets, work)
-        await publish_states(context, targets, recipients, are_current=not replaces)
-    return decided
+    return await context.publisher.commit_in_turn(agent.id, work)
 
 
-async def publish_states(
-    context: WriteContext, ids: Sequence[MemoryId], recipients: set[AgentId], *, are_current: bool
-) -> None:
-    """Update the hot graph, subscribers and peers after memories were superseded or restored."""
-    with trio.CancelScope(shield=True):
-        for each in ids if are_current else ():
-            await context.residency.readmit(context.db, each)
-        await context.residency.refresh(context.db, ids)
-    context.deliveries.notify(recipients)
-    context.notify_mesh()
-    await corrections.settle(context)
+async def supersede(tx: Tx, context: WriteContext, old: Memory, new: Memory, actor: str) -> None:
+    """Let one locked row replace another."""
+    await take_over(tx, context, new.id, [Predecessor.of(old, new.agent_id)])
+    await marks.apply(tx, context, [old.id], actor, new.stated_at)
 
 
-async def supersede(
-    tx: Tx, context: WriteContext, old: Memory, new: Memory, actor: str
-) -> tuple[list[MemoryId], set[AgentId]]:
-    """Let one locked row replace another; returns the changed ids and the agents to notify."""
-    done = marks.Marked()
-    await take_over(tx, context, new.id, [Predecessor.of(old, new.agent_id)], done)
-    await marks.apply(tx, context, [old.id], actor, done, new.stated_at)
-    return done.ids, done.recipients
-
-
-async def restore(
-    tx: Tx, context: WriteContext, old: Memory, actor: str
-) -> tuple[list[MemoryId], set[AgentId]]:
+async def restore(tx: Tx, context: WriteContext, old: Memory, actor: str) -> None:
     """Make a locked, superseded row current again, with what was superseded along with it.
 
-    Returns their ids and the local agents to notify. Raises StateConflict if its text was stored
-    again meanwhile.
+    Raises StateConflict if its text was stored again meanwhile.
     """
     equal = await memories.find_duplicate(tx, replace(old, superseded_by=None))
     if equal is not None:
         raise StateConflict("duplicate", "the same text was stored again", equal.id)
-    done = marks.Marked()
-    await release(tx, context, old, done)
-    await marks.resume(tx, context, old, actor, done)
-    return done.ids, done.recipients
+    await release(tx, context, old)
+    await marks.resume(tx, context, old, actor)
 
 
 async def _with_memories(

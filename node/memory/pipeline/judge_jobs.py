@@ -16,7 +16,7 @@ import trio
 
 from node.config.sections import PipelineSection
 from node.memory.context import WriteContext
-from node.memory.pipeline.decisions import publish_states, restore, supersede
+from node.memory.pipeline.decisions import restore, supersede
 from node.memory.pipeline.judgement import (
     ADD,
     SAME_STATEMENT,
@@ -32,9 +32,8 @@ from node.search.recall import search_only
 from storage.errors import Conflict, MnemeshError, StateConflict, Unavailable
 from storage.filters import Filters
 from storage.health import TaskKind
-from storage.model import AgentId, AgentProfile, Memory, MemoryId, id_text
+from storage.model import AgentProfile, Memory, MemoryId, id_text
 from storage.postgres.pool import Tx
-from storage.rows.knowledge import graphs
 from storage.rows.maintenance import memory_jobs
 from storage.rows.maintenance.memory_jobs import LeasedJob
 from storage.rows.memory import history, memories
@@ -201,27 +200,19 @@ class Pipeline:
         target = job.target_id
         if target is None:
             return False
-        restored: list[MemoryId] = []
-        recipients: set[AgentId] = set()
 
         async def work(tx: Tx) -> bool:
-            restored.clear()
-            await graphs.lock_user(tx, new.agent_id, new.user_id)  # before any memory
+            await context.derivations.lock(tx, new.agent_id, new.user_id)
             for old in await memories.lock_live(tx, [target]):
                 if (old.superseded_by, old.updated_by) != (new.id, ACTOR):
                     break
                 if corrects(new.content, old.content):
                     return True
                 with suppress(StateConflict):  # its text is current again already
-                    restored[:], notified = await restore(tx, context, old, ACTOR)
-                    recipients.update(notified)
+                    await restore(tx, context, old, ACTOR)
             return False
 
-        async with context.modifications.take(new.agent_id):
-            still_replaces = await context.residency.change(context.db, restored, work)
-            if restored:
-                await publish_states(context, restored, recipients, are_current=True)
-        return still_replaces
+        return await context.publisher.commit_in_turn(new.agent_id, work)
 
     async def _judge(self, agent: AgentProfile, row: StoredMemory) -> Judgement:
         context = self._context
@@ -256,11 +247,8 @@ class Pipeline:
         replaces = judgement.action == "update" and is_allowed
         review = judgement.action != "none" and not replaces
 
-        replaced = [old.id]
-        recipients: set[AgentId] = set()
-
         async def work(tx: Tx) -> None:
-            await graphs.lock_user(tx, new.agent_id, new.user_id)  # before any memory
+            await context.derivations.lock(tx, new.agent_id, new.user_id)
             rows = {row.id: row for row in await memories.by_ids(tx, [new.id, old.id], lock=True)}
             if {*map(_state, rows.values())} != {_state(new), _state(old)}:
                 raise Conflict("a memory changed while it was judged")
@@ -268,8 +256,7 @@ class Pipeline:
             await context.node.scopes.epochs_for_write(tx, new.agent_id, new.project_id)
             now = context.now()
             if replaces:
-                replaced[:], notified = await supersede(tx, context, old, new, ACTOR)
-                recipients.update(notified)
+                await supersede(tx, context, old, new, ACTOR)
             await history.record(
                 tx,
                 new,
@@ -282,10 +269,7 @@ class Pipeline:
             note = {"action": judgement.action, "reason": judgement.reason, "review": review}
             await memory_jobs.complete(tx, [job.id], now, note, old.id)
 
-        async with context.modifications.take(new.agent_id):
-            await context.residency.change(context.db, replaced, work)
-            if replaces:
-                await publish_states(context, replaced, recipients, are_current=False)
+        await context.publisher.commit_in_turn(new.agent_id, work)
 
     def _reason(self, old: Memory) -> str:
         """Why superseding a memory needs human review."""

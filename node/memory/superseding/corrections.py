@@ -14,7 +14,6 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Collection, Sequence
-from functools import partial
 from typing import Final
 
 import trio
@@ -25,7 +24,6 @@ from storage.errors import MnemeshError
 from storage.health import TaskKind
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
-from storage.rows.knowledge import derived_memories
 from storage.rows.memory import corrections
 
 log = logging.getLogger(__name__)
@@ -43,6 +41,8 @@ WORKER: Final = "corrections"
 async def settle(context: WriteContext) -> None:
     """Update the marks that recent commits affect; after a failure, `run` does it."""
     index = context.residency.corrections
+    if index.lock.statistics().owner is trio.lowlevel.current_task():
+        return  # the commit is one of new marks, and `run` follows up on it
     if index.due or index.lock.locked():
         try:
             await _settle_due(context)
@@ -50,20 +50,10 @@ async def settle(context: WriteContext) -> None:
             log.warning("corrections are applied later: %s", error)
 
 
-async def adopt(context: WriteContext) -> None:
-    """Name the memories that came here superseded: by an import, a move or an earlier release."""
-    found = await context.db.read(corrections.unnamed, context.now())
-    for successor, ids in found.items():
-        if new := await context.db.transact(replacement.adopt, successor, ids):
-            context.residency.corrections.stored([new])
-            context.residency.corrections.due.add(new.id)  # its resident has changed too
-            await _settle_due(context)
-
-
 async def review(context: WriteContext) -> None:
     """Update all marks. Writers wait for one page at most."""
     index = context.residency.corrections
-    await adopt(context)
+    await replacement.adopt(context)
     named = sorted(index.reload(*await context.db.read(corrections.involved)))
     for start in range(0, len(named), PAGE):
         async with index.lock:
@@ -71,7 +61,7 @@ async def review(context: WriteContext) -> None:
 
 
 async def run(context: WriteContext) -> None:
-    """Keep the marks right after changes for which nobody calls `settle`, until cancelled."""
+    """Keep the marks right after changes that do not wait for `settle`, until cancelled."""
     index = context.residency.corrections
     health = context.node.health
     while True:
@@ -121,19 +111,13 @@ async def _mark(context: WriteContext, ids: Collection[MemoryId], *, reloads_all
         with trio.CancelScope(shield=True):
             chosen = set(page if reloads_all else wrong)
             if wrong:
-                done = await residency.change(
-                    db, wrong, partial(_apply, context=context, ids=wrong)
-                )
-                chosen.update(done.ids)
-                residency.corrections.changed(done.ids)
-                context.deliveries.notify(done.recipients)
-                context.notify_mesh()
+                chosen -= await context.publisher.commit(_apply, context, wrong)
             if resident := [each for each in chosen if each in residency.graph]:
                 await residency.refresh(db, resident, only_changed=True)
 
 
-async def _apply(tx: Tx, context: WriteContext, ids: Sequence[MemoryId]) -> marks.Marked:
-    done = marks.Marked()
-    await derived_memories.lock_graphs(tx, ids)  # before any memory
-    await marks.apply(tx, context, ids, WORKER, done)
-    return done
+async def _apply(tx: Tx, context: WriteContext, ids: Sequence[MemoryId]) -> set[MemoryId]:
+    """Returns the memories that have changed."""
+    await context.derivations.lock_owners(tx, ids)
+    await marks.apply(tx, context, ids, WORKER)
+    return tx.changes.ids

@@ -4,14 +4,14 @@ A colleague's successor only marks a memory, since nobody else can sign a versio
 by the same agent also makes the home withdraw it: peers may never get that successor, because it is
 private or outside their interests, and releases before 0.4 ignore what it names.
 
-All functions run in the caller's transaction, which locks knowledge graphs before any memory.
+All functions run in the caller's transaction, which locks derived data before any memory.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from datetime import datetime
 
 from node.index.context import IndexContext
@@ -19,21 +19,12 @@ from node.memory.context import WriteContext
 from node.memory.soft_delete import supersede_rows
 from node.memory.writing.versions import revise
 from storage.errors import NotHome, ScopeErased
-from storage.model import AgentId, Memory, MemoryId
+from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import user_scopes
 from storage.rows.deletion.user_scopes import UserRestricted
-from storage.rows.knowledge import derived_memories, entity_links
 from storage.rows.memory import corrections, history, memories
 from storage.rows.memory.corrections import CURRENT, Mark, Verdict
-
-
-@dataclass(slots=True)
-class Marked:
-    """The memories that have changed, and the local agents with new deliveries."""
-
-    ids: list[MemoryId] = field(default_factory=list)
-    recipients: set[AgentId] = field(default_factory=set)
 
 
 def due_mark(context: IndexContext, verdict: Verdict) -> Mark | None:
@@ -55,12 +46,12 @@ async def apply(
     context: WriteContext,
     ids: Sequence[MemoryId],
     actor: str,
-    done: Marked,
     at: datetime | None = None,
 ) -> None:
     """Give memories the marks that are due. With `at`, those that their agent replaced end then."""
     rows = {row.id: row for row in await memories.by_ids(tx, ids, lock=True)}
     found = await corrections.verdicts(tx, ids, context.now())
+    has_new_versions = False
     ended: defaultdict[Mark, list[Memory]] = defaultdict(list)
     for each in found:
         due = due_mark(context, each)
@@ -69,15 +60,16 @@ async def apply(
             continue
         if not await _is_writable(tx, context, row):
             continue
+        has_new_versions = True
         if due.is_own:
             ended[due._replace(since=at or due.since)].append(row)
         else:
-            await resume(tx, context, row, actor, done, due)
+            await resume(tx, context, row, actor, due)
     for mark, group in ended.items():
-        done.ids += await end(tx, context, group, mark, actor)
+        await end(tx, context, group, mark, actor)
         await corrections.mark(tx, {row.id: mark for row in group})
-    if done.ids:  # only what is shared corrects a colleague, and that has just changed
-        rest = [*set(ids).difference(done.ids)]
+    if has_new_versions:  # only what is shared corrects a colleague, and that has just changed
+        rest = [*set(ids).difference(tx.changes.marked)]
         found = await corrections.verdicts(tx, rest, context.now()) if rest else []
     others = {
         each.id: due
@@ -85,56 +77,48 @@ async def apply(
         if (due := due_mark(context, each)) and not (due.is_own or each.present.is_own)
     }
     await corrections.mark(tx, others)
-    done.ids += others
 
 
 async def end(
-    tx: Tx, context: IndexContext, rows: Sequence[Memory], mark: Mark, actor: str
-) -> list[MemoryId]:
-    """Supersede and withdraw locked rows with their claims and links; returns the ids of all."""
+    tx: Tx, context: WriteContext, rows: Sequence[Memory], mark: Mark, actor: str
+) -> None:
+    """Supersede and withdraw locked rows, with their claims and links."""
     assert mark.successor is not None
     assert mark.since is not None
     derived = await _derived(tx, context, rows)
     rows = [*rows, *(row for row in derived if row.id != mark.successor)]
     successors = {row.id: mark.successor for row in rows}
-    if rows[0].agent_id in context.graph_owners:
-        await entity_links.end_with_sources(tx, [*successors], mark.since, actor)
+    await context.derivations.ended(tx, rows, mark.since, actor)
     await supersede_rows(tx, context.node, rows, successors, actor=actor, at=mark.since)
-    return [*successors]
 
 
 async def resume(
-    tx: Tx, context: WriteContext, old: Memory, actor: str, done: Marked, mark: Mark = CURRENT
+    tx: Tx, context: WriteContext, old: Memory, actor: str, mark: Mark = CURRENT
 ) -> None:
     """Undo `end` for a locked row, which a colleague's `mark` may still supersede."""
-    marks = {row.id: CURRENT for row in await _derived(tx, context, [old])} | {old.id: mark}
+    derived = await _derived(tx, context, [old])
+    marks = {row.id: CURRENT for row in derived} | {old.id: mark}
     await corrections.mark(tx, marks)
-    await entity_links.resume_with_sources(tx, [*marks])
+    await context.derivations.resumed(tx, [old, *derived])
     now = context.now()
     changed = {"changed": ["superseded_by"]}
     for row in await memories.by_ids(tx, [*marks]):
         await history.record(tx, row, "updated", now=now, changed_by=actor, metadata=changed)
-        await store_version(tx, context, row, replace(row, updated_by=actor), done)
+        await store_version(tx, context, row, replace(row, updated_by=actor))
 
 
-async def store_version(
-    tx: Tx, context: WriteContext, old: Memory, new: Memory, done: Marked
-) -> Memory:
+async def store_version(tx: Tx, context: WriteContext, old: Memory, new: Memory) -> Memory:
     """`revise` for a locked row whose text stays."""
     vector = await memories.vector_if_any(tx, old.id, context.embedder.model_id)
-    new, recipients = await revise(tx, context, old, new, vector)
-    done.ids.append(new.id)
-    done.recipients |= recipients
-    return new
+    return await revise(tx, context, old, new, vector)
 
 
-async def _derived(tx: Tx, context: IndexContext, rows: Sequence[Memory]) -> list[Memory]:
+async def _derived(tx: Tx, context: WriteContext, rows: Sequence[Memory]) -> list[Memory]:
     """Lock the memories derived from an agent's rows, except those that ended separately."""
-    if rows[0].agent_id not in context.graph_owners:
+    made = {*await context.derivations.descendants(tx, rows)} - {row.id for row in rows}
+    if not made:
         return []
-    ids = [row.id for row in rows]
     states = {None if row.corrected else row.superseded_by for row in rows}
-    made = set(await derived_memories.derived_from(tx, ids)).difference(ids)
     return [row for row in await memories.lock_live(tx, [*made]) if row.superseded_by in states]
 
 

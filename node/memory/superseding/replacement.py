@@ -13,7 +13,7 @@ from typing import Final
 from node.index.context import IndexContext
 from node.index.correction_index import Predecessor
 from node.memory.context import WriteContext
-from node.memory.superseding.marks import Marked, store_version
+from node.memory.superseding.marks import store_version
 from node.memory.writing.drafts import DEFAULT_IMPORTANCE, DEFAULT_TYPE, Draft
 from storage.errors import InvalidInput, MnemeshError, NotFound, StateConflict
 from storage.filters import visible
@@ -134,31 +134,32 @@ async def take_over(
     context: WriteContext,
     memory_id: MemoryId,
     earlier: Sequence[Predecessor],
-    done: Marked,
 ) -> Memory:
     """`as_successor` for a stored memory, which gets a new version."""
     (old,) = await memories.by_ids(tx, [memory_id], lock=True)
-    return await store_version(tx, context, old, await as_successor(tx, old, earlier), done)
+    return await store_version(tx, context, old, await as_successor(tx, old, earlier))
 
 
-async def release(tx: Tx, context: WriteContext, old: Memory, done: Marked) -> None:
+async def release(tx: Tx, context: WriteContext, old: Memory) -> None:
     """Remove `old` from the `corrects` lists of its agent's successors."""
     ids = await corrections.own_successors(tx, old)
     shared = {row.id for row in await memories.lock_live(tx, ids) if row.is_shared}
     for row in await memories.by_ids(tx, ids, lock=True):
         names = tuple(each for each in row.corrects if each != old.id)
         if row.id in shared:
-            await store_version(tx, context, row, replace(row, corrects=names), done)
+            await store_version(tx, context, row, replace(row, corrects=names))
         else:
             await corrections.set_names(tx, row.id, names)
-            done.ids.append(row.id)
 
 
-async def adopt(tx: Tx, successor: MemoryId, ids: Sequence[MemoryId]) -> Memory | None:
-    """Add to a successor's `corrects` the memories that arrived already superseded by it.
+async def adopt(context: WriteContext) -> None:
+    """Name the memories that came here superseded: by an import, a move or an earlier release."""
+    found = await context.db.read(corrections.unnamed, context.now())
+    for successor, ids in found.items():
+        await context.publisher.commit(_adopt, successor, ids)
 
-    Returns the successor, or None if it is gone.
-    """
+
+async def _adopt(tx: Tx, successor: MemoryId, ids: Sequence[MemoryId]) -> None:
     rows = await memories.by_ids(tx, [successor, *ids], lock=True)
     rows = [row for row in rows if row.superseded_by == successor]
     for new in await memories.lock_live(tx, [successor]):
@@ -166,8 +167,7 @@ async def adopt(tx: Tx, successor: MemoryId, ids: Sequence[MemoryId]) -> Memory 
         await corrections.set_names(tx, successor, names)
         marks = {row.id: Mark(successor, row.superseded_at, is_own=True) for row in rows}
         await corrections.mark(tx, marks)
-        return replace(new, corrects=names)
-    return None
+        tx.changes.revise(replace(new, corrects=names), None)  # the index reads it from the rows
 
 
 async def _names(tx: Tx, new: Memory, earlier: Sequence[Predecessor]) -> tuple[MemoryId, ...]:

@@ -38,7 +38,7 @@ from node.memory.writing.writer import (
     Outcome,
     RememberResult,
     check_batch,
-    publish,
+    publish_group,
     write_batch,
     write_group,
 )
@@ -125,7 +125,7 @@ async def _remember_each(
     }
     if items:
         await commits.submit(
-            list(items.values()), partial(write_group, context), partial(publish, context)
+            list(items.values()), partial(write_group, context), partial(publish_group, context)
         )
     results: dict[int, RememberResult | Exception | None] = {
         position: item.error or item.result for position, item in items.items()
@@ -139,11 +139,9 @@ async def _remember_each(
 
 async def _write_alone(context: WriteContext, draft: PreparedDraft) -> Outcome:
     try:
-        written = await write_batch(context, [draft])
+        (outcome,) = await write_batch(context, [draft])
     except MnemeshError as error:
         return error
-    with trio.CancelScope(shield=True):
-        (outcome,) = await publish(context, written)
     return outcome
 
 
@@ -208,7 +206,7 @@ async def remember_batch(context: WriteContext, drafts: Sequence[Draft]) -> list
         outcomes: dict[int, Outcome] = {**refused}
         if prepared:
             written = await write_batch(context, list(prepared.values()))
-            outcomes |= zip(prepared, await publish(context, written), strict=True)
+            outcomes |= zip(prepared, written, strict=True)
             outcomes |= await merge_equal(context, prepared, outcomes)
     return [outcomes[position] for position in range(len(drafts))]
 
@@ -319,7 +317,7 @@ async def _remember_whole(
     if refused:
         raise refused[min(refused)]
     written = await write_batch(context, list(prepared.values()), whole=True)
-    return await merged_results(context, prepared, await publish(context, written))
+    return await merged_results(context, prepared, written)
 
 
 async def merged_results(
@@ -473,7 +471,7 @@ async def _merge_or_store(
         except MetadataConflict:
             if draft.draft.source_id is not None or draft.draft.replaces or keep:
                 raise  # the commit has tied other rows to `found`
-        (outcome,) = await publish(context, await write_batch(context, [draft]))
+        (outcome,) = await write_batch(context, [draft])
         if isinstance(outcome, MnemeshError) or not outcome.deduped:
             return outcome
         found = outcome.memory

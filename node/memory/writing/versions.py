@@ -12,19 +12,17 @@ from gossip.cores.affinity import quantise_stored
 from gossip.cores.traits import Traits
 from gossip.drivers.copies import diff_signing, revision
 from node.memory.context import WriteContext
-from node.memory.derived.name_links import link_names
 from storage.identity.records import DiffKind
-from storage.model import AgentId, Memory, Visibility
+from storage.model import Memory, Visibility
 from storage.postgres.pool import Tx
-from storage.rows.knowledge import mentions
 from storage.rows.memory import memories, revisions
 from storage.rows.mesh.diffs import DiffRow
 
 
 async def revise(
     tx: Tx, context: WriteContext, old: Memory, new: Memory, vector: NDArray[np.float32] | None
-) -> tuple[Memory, set[AgentId]]:
-    """Store a new version of a locked row under its id; returns the row and the local recipients.
+) -> Memory:
+    """Store a new version of a locked row under its id; returns the row.
 
     Peers get the new version, or its withdrawal when it is not shared any more. `vector` is that of
     the new text, None for a memory without one. Call it last in a transaction, since the recipients
@@ -49,13 +47,16 @@ async def revise(
         hlc=node.clock.now(),
     )
     await memories.change(tx, new)
+    if new.deleted_at is None and old.deleted_at is None:
+        tx.changes.revise(new, vector)
+    elif new.deleted_at is None:
+        tx.changes.restore(new)
     revisions.log_edit(tx, old, new)
     if new.visibility is not old.visibility:
         tx.log_deletion("visibility", (new.id, new.visibility.value))
     has_new_text = (new.content, new.storage_form) != (old.content, old.storage_form)
-    if has_new_text and new.agent_id in context.graph_owners:
-        await mentions.unlink(tx, [new.id])
-        await link_names(tx, context, [new])
+    if has_new_text:
+        await context.derivations.reworded(tx, new)
     if vector is None and has_new_text:
         await memories.purge_vectors(tx, [new.id])
     if vector is not None and (has_new_text or new.visibility is not old.visibility):
@@ -70,7 +71,8 @@ async def revise(
     elif old.is_shared:
         await revision.withdraw(tx, node, [new])
     announced = context.deliveries.announced(new, vector, diff, has_new_text=has_new_text)
-    return new, await context.deliveries.deliver(tx, [announced] if announced else [])
+    await context.deliveries.deliver(tx, [announced] if announced else [])
+    return new
 
 
 def announcement(

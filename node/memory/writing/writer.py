@@ -2,18 +2,15 @@
 
 There are two paths. Independent drafts (unsaved memories) are inserted by one guarded statement,
 and conflicts fall back to a multi-statement transaction. A batch always uses that transaction.
-`publish` then updates the in-memory index (`residency`), peers and subscribers; a crash before
-it loses nothing, since all three recover from the rows.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
-from typing import TypeAlias, TypeGuard
+from typing import NamedTuple, TypeAlias, TypeGuard
 
 import msgspec
 import numpy as np
@@ -24,11 +21,10 @@ from gossip.hooks import Announced
 from node.index.context import IndexContext
 from node.index.correction_index import Predecessor
 from node.memory.context import WriteContext
-from node.memory.derived.name_links import link_names
 from node.memory.imports.exported_memory import find_copies
 from node.memory.settings import Quotas
 from node.memory.soft_delete import expire_rows
-from node.memory.superseding import corrections, marks
+from node.memory.superseding import marks
 from node.memory.superseding.replacement import as_successor, lock_replaced, take_over
 from node.memory.writing import late_writes
 from node.memory.writing.drafts import PreparedDraft, new_memory
@@ -42,6 +38,7 @@ from storage.errors import (
     ScopeErased,
     Tombstoned,
 )
+from storage.memory_changes import MemoryChanges
 from storage.model import AgentId, Memory, MemoryId, ProjectId, id_text
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Tx
@@ -49,7 +46,6 @@ from storage.rows.deletion import earlier_rows, tombstones, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.deletion.scopes import Epochs, ExpectedEpoch, OpenEpochs, ScopeKey
 from storage.rows.deletion.user_scopes import UserRestricted
-from storage.rows.knowledge import graphs
 from storage.rows.maintenance import memory_jobs
 from storage.rows.memory import memories, new_memories
 from storage.rows.memory.corrections import Mark
@@ -57,11 +53,6 @@ from storage.rows.memory.new_memories import NewMemory
 
 MAX_CONFLICTS = 4
 """Maximum insert attempts per draft: it can conflict by source id, idempotency key and text."""
-BULK_ROWS = 100
-BULK_RESIDENTS = 10_000
-"""A batch of at least BULK_ROWS does not wait for a graph of this size or a full one, where
-inserting takes longer than all the rest. The cold index finds its memories until they are loaded.
-"""
 
 
 class RememberResult(msgspec.Struct, frozen=True):
@@ -84,164 +75,99 @@ class KeyReused(Conflict):
 Outcome: TypeAlias = RememberResult | MnemeshError
 
 
-@dataclass(slots=True)
-class CommittedBatch:
-    """A commit: outcomes in the order of the batch, and what `publish` needs."""
+class CommittedBatch(NamedTuple):
+    """A commit that is still to be published, with the outcomes in the order of its batch."""
 
     outcomes: list[Outcome]
-    inserted: list[tuple[Memory, NDArray[np.float32]]] = field(default_factory=list)
-    expired: list[MemoryId] = field(default_factory=list)
-    """Expired memories that were soft-deleted because a draft equals them."""
-    replaced: list[MemoryId] = field(default_factory=list)
-    """Memories that were superseded, or whose list of predecessors has changed."""
-    restated: list[MemoryId] = field(default_factory=list)
-    """Memories whose text was stated again, which makes them the newer statement."""
-    revised: list[Memory] = field(default_factory=list)
-    """Memories whose text was stated again as a correction, which made a new version."""
-    recipients: set[AgentId] = field(default_factory=set)
-    """Local agents with new delivery rows."""
-    walking: set[MemoryId] = field(default_factory=set)
-    """Inserted memories whose walks have started with the commit."""
-
-
-@dataclass(slots=True)
-class _Inserted:
-    """What one statement has stored, by position; the other fields are as in `CommittedBatch`."""
-
-    rows: dict[int, Memory] = field(default_factory=dict)
-    recipients: set[AgentId] = field(default_factory=set)
-    walking: set[MemoryId] = field(default_factory=set)
+    changes: MemoryChanges
 
 
 async def write_group(context: WriteContext, batch: Sequence[PreparedDraft]) -> CommittedBatch:
-    """Store drafts of independent callers.
+    """Store drafts of independent callers, for `publish_group`.
 
     Rows of the single statement stay if the fallback transaction fails; its error becomes the
     outcome of the remaining drafts. Raises NoSpace, and CommitUnknown or DatabaseUnavailable if no
     row is known to be stored.
     """
     context.db.check_space()
+    changes = MemoryChanges()
     try:
-        inserted = await _insert_without_conflicts(context, batch)
+        inserted = await _insert_without_conflicts(context, batch, changes)
     except CommitUnknown:
-        context.residency.state.mark_cold()  # rows may be missing from the in-memory index
+        await context.publisher.publish_doubt(changes)
         raise
-    if not inserted.rows:
-        return await write_batch(context, batch)
-    others = [position for position in range(len(batch)) if position not in inserted.rows]
-    written = CommittedBatch([])
-    if others:
+    if not inserted:
+        return CommittedBatch(*await context.publisher.transact(_transaction, context, batch))
+    outcomes: dict[int, Outcome] = {
+        position: RememberResult(memory, deduped=False) for position, memory in inserted.items()
+    }
+    if others := [position for position in range(len(batch)) if position not in inserted]:
+        await context.publisher.publish(changes)
+        changes = MemoryChanges()
         with trio.CancelScope(shield=True):
             try:
-                written = await write_batch(context, [batch[position] for position in others])
+                left = [batch[position] for position in others]
+                results, changes = await context.publisher.transact(_transaction, context, left)
             except MnemeshError as error:
-                written = CommittedBatch([error] * len(others))
-            except BaseException:
-                context.residency.state.mark_cold()  # what is inserted never reaches `publish`
-                raise
-    outcomes: dict[int, Outcome] = dict(zip(others, written.outcomes, strict=True))
-    for position, memory in inserted.rows.items():
-        outcomes[position] = RememberResult(memory, deduped=False)
-        if (vector := batch[position].vector) is not None:
-            written.inserted.append((memory, vector))
-    written.outcomes = [outcomes[position] for position in range(len(batch))]
-    written.recipients |= inserted.recipients
-    written.walking = inserted.walking
-    return written
+                results = [error] * len(others)
+        outcomes |= zip(others, results, strict=True)
+    return CommittedBatch([outcomes[position] for position in range(len(batch))], changes)
+
+
+async def publish_group(context: WriteContext, written: CommittedBatch) -> list[Outcome]:
+    """Publish a commit of `write_group`, while the next may be under way; returns its outcomes."""
+    await context.publisher.publish(written.changes)
+    return written.outcomes
 
 
 async def write_batch(
     context: WriteContext, batch: Sequence[PreparedDraft], *, whole: bool = False
-) -> CommittedBatch:
+) -> list[Outcome]:
     """Store drafts in one transaction; the outcome of a rejected draft is its error.
 
     With `whole` the batch is atomic: the first error is raised and nothing is stored.
     """
-    async with writing(context, batch):
-        return await context.db.transact(_transaction, context, batch, whole)
-
-
-@asynccontextmanager
-async def writing(context: WriteContext, batch: Sequence[PreparedDraft]) -> AsyncIterator[None]:
-    """Surround a transaction with `store_batch`, whose outcome may stay unknown. Raises NoSpace."""
     context.db.check_space()
-    try:
-        yield
-    except CommitUnknown:
-        context.residency.state.mark_cold()
-        if replaced := [one for each in batch for one in each.draft.replaces]:
-            await context.residency.make_cold(replaced)
-        raise
-
-
-async def publish(
-    context: WriteContext, written: CommittedBatch, *, may_defer: bool = True
-) -> list[Outcome]:
-    """Update the in-memory index, peers and subscribers after a commit; returns its outcomes.
-
-    With `may_defer`, a large batch stays cold until its import has ended; see BULK_ROWS.
-    """
-    if written.expired:
-        await context.residency.hide(written.expired)
-    hot = context.residency.graph
-    is_slow = len(hot) >= BULK_RESIDENTS or hot.reuses_slots()
-    is_bulk = may_defer and len(written.inserted) >= BULK_ROWS and is_slow
-    if is_bulk and context.cold.is_built:
-        context.residency.defer([memory for memory, _ in written.inserted])
-    else:
-        await context.residency.add(written.inserted, only_absent=True)  # a loaded one may be newer
-    touched = {*written.replaced, *written.restated, *(each.id for each in written.revised)}
-    if changed := [each for each in touched if each in hot]:
-        with trio.CancelScope(shield=True):
-            await context.residency.refresh(context.db, changed)
-    announced = {memory.id for memory, _ in written.inserted if memory.announced_at}
-    if announced - written.walking or written.replaced or written.revised:
-        context.notify_mesh()
-    context.residency.corrections.stored(written.revised)
-    context.residency.corrections.changed(written.replaced)
-    await corrections.settle(context)
-    if written.recipients:
-        context.deliveries.notify(written.recipients)
-    if is_bulk:
-        await context.cold.follow_import(len(written.inserted))
-    return written.outcomes
+    return await context.publisher.commit(_transaction, context, batch, whole=whole)
 
 
 async def _insert_without_conflicts(
-    context: WriteContext, batch: Sequence[PreparedDraft]
-) -> _Inserted:
+    context: WriteContext, batch: Sequence[PreparedDraft], changes: MemoryChanges
+) -> dict[int, Memory]:
     """Insert with a single statement, which also records the first step of each walk.
 
+    Returns the stored rows by position, and notes them in `changes`.
+
     Nothing is stored when there are quotas, or when an epoch (erasure generation) is unknown or has
-    changed: usages and epochs need the transaction. So do drafts of agents with a knowledge graph,
-    which are left out, since their texts are linked to entities, drafts that replace other
+    changed: usages and epochs need the transaction. So do drafts of agents with derived data,
+    which are left out, as are drafts that replace other
     memories, and drafts that have waited. The transaction also decides about drafts that may repeat
     a removed memory.
     """
-    inserted = _Inserted()
     if context.settings.quotas != Quotas():
-        return inserted
+        return {}
     now = context.now()
     admitted: dict[int, Memory] = {}
     expected: set[ExpectedEpoch] = set()
     for position, draft in enumerate(batch):
         if draft.draft.captured_at is not None:
             continue
-        if draft.draft.replaces or draft.draft.agent_id in context.graph_owners:
+        if draft.draft.replaces or context.derivations.follows(draft.draft.agent_id):
             continue
         epochs = context.epochs.get(draft.scope)  # scope: its agent and project
         if epochs is None:
-            return inserted
+            return {}
         admitted[position] = new_memory(context, draft, epochs.written, now)
         expected.update(epochs.expected)
     new = _with_announcements(context, batch, admitted, now)
     if not new:
-        return inserted
+        return {}
     heard = context.deliveries.with_recipients(new.values())
 
     async def deliver(tx: Tx, added: set[MemoryId]) -> None:
         stored = [each for each in heard if each.memory.id in added]
-        inserted.recipients = await context.deliveries.deliver(tx, stored)
+        await context.deliveries.deliver(tx, stored)
+        changes.recipients = tx.changes.recipients
 
     insert = partial(
         new_memories.insert_and_commit,
@@ -257,24 +183,28 @@ async def _insert_without_conflicts(
         with context.start_walks(signed) as walks:
             added = await insert(steps=walks.steps)
             walks.committed(added)
-        inserted.walking = walks.done
+        changes.has_queued_for_peers = bool(
+            {diff.memory_id for diff in signed} & added - walks.done
+        )
     else:
         added = await insert()
-    inserted.rows = {at: made.memory for at, made in new.items() if made.memory.id in added}
-    return inserted
+    inserted = {at: made for at, made in new.items() if made.memory.id in added}
+    for made in inserted.values():
+        changes.add(made.memory, made.vector)
+    return {at: made.memory for at, made in inserted.items()}
 
 
 async def _transaction(
-    tx: Tx, context: WriteContext, batch: Sequence[PreparedDraft], whole: bool
-) -> CommittedBatch:
-    written, announced = await store_batch(tx, context, batch, whole=whole)
-    written.recipients |= await context.deliveries.deliver(tx, announced)
-    return written
+    tx: Tx, context: WriteContext, batch: Sequence[PreparedDraft], *, whole: bool = False
+) -> list[Outcome]:
+    outcomes, announced = await store_batch(tx, context, batch, whole=whole)
+    await context.deliveries.deliver(tx, announced)
+    return outcomes
 
 
 async def store_batch(
     tx: Tx, context: WriteContext, batch: Sequence[PreparedDraft], *, whole: bool
-) -> tuple[CommittedBatch, list[Announced]]:
+) -> tuple[list[Outcome], list[Announced]]:
     """`write_batch` in the caller's transaction, which delivers the announced ones at its end."""
     now = context.now()
     outcomes, admitted, replaced = await _admit(tx, context, batch, context.usages, now)
@@ -296,33 +226,29 @@ async def store_batch(
             and (state := batch[position].source_state) is not None
         },
     )
-    written = CommittedBatch([])
     announced: dict[int, Announced] = {}
     for position in ordered:
         made = new[position]
         outcome: Outcome = RememberResult(made.memory, deduped=False)
         if made.memory.id not in added:
-            outcome = await _resolve_conflict(tx, context, made, now, written)
+            outcome = await _resolve_conflict(tx, context, made, now)
         outcomes[position] = outcome
-        if _is_new(outcome):
-            if made.vector is not None:
-                written.inserted.append((made.memory, made.vector))
-            if each := context.deliveries.announced(made.memory, made.vector, made.diff):
-                announced[position] = each
+        each = context.deliveries.announced(made.memory, made.vector, made.diff)
+        if each is not None and _is_new(outcome):
+            announced[position] = each
     for position, earlier in replaced.items():
         if earlier and isinstance(outcome := outcomes[position], RememberResult):
             outcomes[position] = await _supersede(
-                tx, context, batch[position], outcome, earlier, now, written
+                tx, context, batch[position], outcome, earlier, now
             )
     await late_writes.check_written(tx, context, [batch[position] for position in ordered])
-    if context.graph_owners:
-        await link_names(tx, context, [one.memory for one in outcomes.values() if _is_new(one)])
-    written.outcomes = [outcomes[position] for position in range(len(batch))]
+    in_order = [outcomes[position] for position in range(len(batch))]
+    await context.derivations.added(tx, [one.memory for one in in_order if _is_new(one)])
     if whole:
-        for outcome in written.outcomes:
+        for outcome in in_order:
             if isinstance(outcome, MnemeshError):
                 raise outcome
-    return written, [announced[position] for position in sorted(announced)]
+    return in_order, [announced[position] for position in sorted(announced)]
 
 
 async def _supersede(
@@ -332,24 +258,19 @@ async def _supersede(
     result: RememberResult,
     earlier: Sequence[Predecessor],
     now: datetime,
-    written: CommittedBatch,
 ) -> RememberResult:
     """Supersede what a draft replaces by its memory, which may have been stored before."""
     draft = prepared.draft
     new = result.memory
     ids = [each.id for each in earlier]
     at = draft.created_at or now
-    done = marks.Marked()
     if draft.abandons:
         rows = await memories.by_ids(tx, ids)
-        written.replaced += await marks.end(tx, context, rows, Mark(new.id, at), draft.actor)
+        await marks.end(tx, context, rows, Mark(new.id, at), draft.actor)
         return result
     if result.deduped:
-        new = await take_over(tx, context, new.id, earlier, done)
-        written.revised.append(new)
-    await marks.apply(tx, context, ids, draft.actor, done, at)
-    written.replaced += done.ids
-    written.recipients |= done.recipients
+        new = await take_over(tx, context, new.id, earlier)
+    await marks.apply(tx, context, ids, draft.actor, at)
     return RememberResult(new, result.deduped)
 
 
@@ -389,7 +310,7 @@ async def _admit(
             continue
         old: Sequence[Predecessor] | MnemeshError = ()
         if draft.draft.replaces:
-            await graphs.lock_user(tx, memory.agent_id, memory.user_id)  # before any memory
+            await context.derivations.lock(tx, memory.agent_id, memory.user_id)
             old = await lock_replaced(tx, context, memory, draft.draft, taken)
         if isinstance(old, MnemeshError):
             outcomes[position] = old
@@ -422,15 +343,15 @@ async def new_row(
     return _with_announcements(context, [prepared], {0: memory}, now)[0]
 
 
-async def insert_rows(tx: Tx, context: IndexContext, made: Sequence[NewMemory]) -> None:
-    """Insert memories in the caller's transaction, which delivers and publishes them.
+async def insert_rows(tx: Tx, context: WriteContext, made: Sequence[NewMemory]) -> None:
+    """Insert memories in the caller's transaction, which delivers them.
 
     Raises Conflict when an equal one is stored.
     """
     if made:
         if len(await new_memories.insert(tx, context.embedder.model_id, made)) < len(made):
             raise Conflict("an identical memory is already stored")
-        await link_names(tx, context, [each.memory for each in made])
+        await context.derivations.added(tx, [each.memory for each in made])
 
 
 async def check_batch(
@@ -529,7 +450,7 @@ async def _check_user(
 
 
 async def _resolve_conflict(
-    tx: Tx, context: IndexContext, new: NewMemory, now: datetime, written: CommittedBatch
+    tx: Tx, context: WriteContext, new: NewMemory, now: datetime
 ) -> Outcome:
     """Increment `seen_count` of a live duplicate, or soft-delete an expired one and insert.
 
@@ -552,11 +473,12 @@ async def _resolve_conflict(
             )
             if is_restated:
                 equal = replace(equal, restated_at=now)
-                written.restated.append(equal.id)
                 await memory_jobs.requeue(tx, equal.id, itself=False)
             return RememberResult(replace(equal, seen_count=equal.seen_count + 1), deduped=True)
         if equal is not None:
-            written.expired += await expire_rows(tx, context.node, [equal], actor=memory.updated_by)
+            await expire_rows(
+                tx, context.node, context.derivations, [equal], actor=memory.updated_by
+            )
         if await new_memories.insert(tx, context.embedder.model_id, [new], as_variants=True):
             return RememberResult(memory, deduped=False)
         if same := await memories.by_ids(tx, [memory.id]):  # a copy twice in one import

@@ -19,13 +19,12 @@ from node.memory.context import WriteContext
 from node.memory.soft_delete import soft_delete_rows
 from node.workers.policy.rules import Policy, Rule
 from storage.conversations import TURN
-from storage.model import MemoryId
+from storage.memory_changes import Cause
 from storage.postgres.pool import Tx
 from storage.rows.maintenance import cohorts
 from storage.rows.maintenance.cohorts import AgeLimit, Cohort, Coverage
 
 ACTOR: Final = "retention policy"
-"""The author of these deletions, by which a recovery tells them from those of people."""
 PAGE_COHORTS: Final = 500
 SLICE_ROWS: Final = 64
 """Memories that one transaction deletes. Other deletions and incoming copies may wait for it."""
@@ -74,24 +73,25 @@ async def _delete_slice(
     context: WriteContext, policy: Policy, rule: Rule, limit: AgeLimit
 ) -> tuple[int, list[Cohort]]:
     """Returns the number of deleted memories, and the cohorts that may have more."""
-    deleted: list[MemoryId] = []
 
-    async def work(tx: Tx) -> list[Cohort]:
+    async def work(tx: Tx) -> tuple[int, list[Cohort]]:
         rows, left = await cohorts.lock_due(tx, limit, SLICE_ROWS)
         due = {row.id: row for row in rows}
         if turn_ids := [row.id for row in rows if row.source_type == TURN]:
             summaries = await cohorts.lock_summaries(tx, turn_ids)
             due |= {each.id: each for each in summaries if not policy.has_own_rule(each)}
-        deleted[:] = await soft_delete_rows(
-            tx, context.node, [*due.values()], actor=ACTOR, reason=f"expired by {rule.key}"
+        deleted = await soft_delete_rows(
+            tx,
+            context.node,
+            context.derivations,
+            [*due.values()],
+            Cause.RULE,
+            actor=ACTOR,
+            reason=f"expired by {rule.key}",
         )
-        return left
+        return len(deleted), left
 
-    left = await context.residency.change(context.db, deleted, work)
-    if deleted:
-        await context.residency.hide(deleted)
-        context.notify_mesh()
-    return len(deleted), left
+    return await context.publisher.commit(work)
 
 
 async def _age_limits(

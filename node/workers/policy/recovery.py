@@ -1,7 +1,7 @@
 """Brings back the memories that a mistaken rule has deleted.
 
 The corrected rules say what returns: everything that a rule has deleted, and that the rules would
-now keep. What people and agents have deleted stays deleted.
+now keep. What people and agents have deleted stays deleted, also if a rule had been first.
 """
 
 from __future__ import annotations
@@ -12,17 +12,15 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from node.memory.context import WriteContext
-from node.memory.superseding import corrections
-from node.memory.undelete import publish_undeleted, undelete_derived, undelete_row
+from node.memory.undelete import undelete_derived, undelete_row
 from node.sessions.store import summary_source
-from node.workers.policy.due_memories import ACTOR
 from node.workers.policy.rules import Policy
 from storage.errors import NotHome, ScopeErased
+from storage.memory_changes import Cause
 from storage.model import AgentId, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import user_scopes
 from storage.rows.deletion.user_scopes import UserRestricted
-from storage.rows.knowledge import derived_memories
 from storage.rows.maintenance import cohorts
 from storage.rows.maintenance.cohorts import DeletedMemory
 from storage.rows.memory import memories
@@ -55,14 +53,13 @@ async def recover(
     for summaries in (False, True):  # a summary returns only after all of its turns
         after = (start, b"")
         while page := await context.db.read(
-            cohorts.deleted_by, ACTOR, after, now, SLICE_ROWS, summaries=summaries
+            cohorts.deleted_by_rules, after, now, SLICE_ROWS, summaries=summaries
         ):
             kept = [each.id for each in page if not _is_due(policy, each, now)]
             done.still_due += len(page) - len(kept)
             if kept:
                 await _recover_slice(context, policy, kept, actor, done)
             after = (page[-1].deleted_at, page[-1].id)
-    await corrections.settle(context)
     return done
 
 
@@ -73,30 +70,23 @@ def _is_due(policy: Policy, deleted: DeletedMemory, now: datetime) -> bool:
 async def _recover_slice(
     context: WriteContext, policy: Policy, ids: Sequence[MemoryId], actor: str, done: Recovery
 ) -> None:
-    touched = [*ids]
-
-    async def work(tx: Tx) -> tuple[list[tuple[Memory, set[AgentId]]], set[MemoryId]]:
-        has_graph = await derived_memories.lock_graphs(tx, ids)
+    async def work(tx: Tx) -> tuple[set[MemoryId], set[MemoryId]]:
+        await context.derivations.lock_owners(tx, ids)
         rows = await _lock_recoverable(tx, context, ids)
-        dependent = await cohorts.with_deleted_sources(tx, ids, ACTOR)
+        dependent = await cohorts.with_deleted_sources(tx, ids)
         dependent -= {row.id for row in rows if _outlasts_its_turns(policy, row)}
         await cluster_rows.mark_dirty_with(tx, ids)
-        restored = []
         for row in rows:
             if row.id in dependent:
                 continue
-            if source := await undelete_row(tx, context, row, actor=actor, reason=REASON):
-                restored.append(source)
-                if has_graph:
-                    restored += await undelete_derived(tx, context, row.id, actor=actor)
-        touched.extend(row.id for row, _ in restored)
-        return restored, dependent
+            if await undelete_row(tx, context, row, actor=actor, reason=REASON):
+                await undelete_derived(tx, context, row, actor=actor)
+        return {*tx.changes.restored}, dependent
 
-    restored, dependent = await context.residency.change(context.db, touched, work)
-    await publish_undeleted(context, restored)
+    restored, dependent = await context.publisher.commit(work)
     done.recovered += len(restored)
     done.still_due += len(dependent)
-    done.refused += len({*ids} - dependent - {row.id for row, _ in restored})
+    done.refused += len({*ids} - dependent - restored)
 
 
 def _outlasts_its_turns(policy: Policy, row: Memory) -> bool:
@@ -108,13 +98,14 @@ def _outlasts_its_turns(policy: Policy, row: Memory) -> bool:
 async def _lock_recoverable(tx: Tx, context: WriteContext, ids: Sequence[MemoryId]) -> list[Memory]:
     """The rows that are still deleted by a rule, and that nothing forbids changing."""
     rows = await memories.by_ids(tx, ids, lock=True)
+    by_rules = await memories.hidden_by(tx, ids, Cause.RULE)
     exempt = await cohorts.exempt_among(tx, ids)
     owners = {(row.agent_id, row.project_id, row.user_id) for row in rows}
     writable = {owner for owner in owners if await _is_writable(tx, context, *owner)}
     return [
         row
         for row in rows
-        if row.deleted_at is not None and row.updated_by == ACTOR and row.id not in exempt
+        if row.id in by_rules and row.id not in exempt
         if (row.agent_id, row.project_id, row.user_id) in writable
     ]
 

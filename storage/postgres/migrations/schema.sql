@@ -186,6 +186,8 @@ CREATE TABLE public.memories (
     corrected boolean DEFAULT false NOT NULL,
     standing smallint,
     replaced boolean DEFAULT false NOT NULL,
+    deleted_cause text,
+    put_hlc bigint,
     CONSTRAINT memories_agent_epoch_check CHECK ((agent_epoch >= 1)),
     CONSTRAINT memories_importance_check CHECK (((importance >= (0)::double precision) AND (importance <= (1)::double precision))),
     CONSTRAINT memories_kind_check CHECK ((kind = ANY (ARRAY['cell'::text, 'l1'::text, 'l2'::text, 'beacon'::text, 'agent'::text]))),
@@ -2773,6 +2775,10 @@ CREATE INDEX memories_pinned ON public.memories USING btree (agent_id, public.us
 ALTER INDEX public.memories_pinned ALTER COLUMN 2 SET STATISTICS 0;
 
 CREATE INDEX memories_project ON public.memories USING btree (project_id, created_at DESC, first_hlc DESC);
+
+CREATE INDEX memories_put ON public.memories USING btree (id) WHERE (put_hlc IS NOT NULL);
+
+CREATE INDEX memories_recoverable_items ON public.memories USING btree (agent_id, public.user_key(user_id), scope_label COLLATE "C", source_id) WHERE ((source_type = 'store-item'::text) AND (deleted_cause = 'rule'::text));
 
 CREATE INDEX memories_restricted ON public.memories USING btree (id) WHERE (restricted_at IS NOT NULL);
 

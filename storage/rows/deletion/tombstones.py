@@ -133,6 +133,7 @@ async def apply(
         tx.log_deletion("tombstones", new)
     if gone := [tombstones[index].memory_id for index, each in applied.items() if each.is_purged]:
         tx.log_deletion("purged", gone)
+        tx.changes.purge(gone)
     return applied
 
 
@@ -284,6 +285,7 @@ async def purge(
     gone = [row["id"] for row in rows]
     if gone:
         tx.log_deletion("purged", gone)
+        tx.changes.purge(gone)
     return gone
 
 

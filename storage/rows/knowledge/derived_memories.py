@@ -17,7 +17,6 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.deletion import tombstones
 from storage.rows.knowledge import mentions
-from storage.rows.knowledge.entity_links import SOURCE_DELETED
 from storage.rows.privacy import restrictions
 
 SQL = load("derived_memories")
@@ -75,7 +74,7 @@ async def derived_from(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
 
 async def recoverable_with(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
     """The memories derived directly from `ids` that were deleted with a source and may return."""
-    rows = await tx.fetch(SQL.recoverable_with, ids=list(ids), reason=SOURCE_DELETED)
+    rows = await tx.fetch(SQL.recoverable_with, ids=list(ids))
     return [row["id"] for row in rows]
 
 

@@ -17,7 +17,6 @@ from typing import Any, NamedTuple
 from storage.model import AgentId, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
-from storage.rows.knowledge.entity_links import SOURCE_DELETED
 from storage.rows.memory import memories
 
 SQL = load("cohorts")
@@ -129,34 +128,31 @@ async def lock_summaries(tx: Tx, turn_ids: Sequence[MemoryId]) -> list[Memory]:
     return await memories.lock_live(tx, [row["id"] for row in found]) if found else []
 
 
-async def deleted_by(
+async def deleted_by_rules(
     tx: Tx,
-    actor: str,
     after: tuple[datetime, MemoryId],
     until: datetime,
     limit: int,
     *,
     summaries: bool,
 ) -> list[DeletedMemory]:
-    """What an actor has deleted, in that order: either summaries of sessions, or other memories."""
+    """What rules have deleted, in that order: either summaries of sessions, or other memories."""
     await tx.execute(memories.SQL.plan_by_index)
     deleted_at, memory_id = after
     rows = await tx.fetch(
-        SQL.deleted_by,
-        actor=actor,
+        SQL.deleted_by_rules,
         deleted_at=deleted_at,
         id=memory_id,
         until=until,
         summaries=summaries,
-        with_source=SOURCE_DELETED,
         limit=limit,
     )
     return [DeletedMemory(row["id"], row["deleted_at"], _labels(row), row["since"]) for row in rows]
 
 
-async def with_deleted_sources(tx: Tx, ids: Sequence[MemoryId], actor: str) -> set[MemoryId]:
-    """Those of `ids` that derive from a deleted memory, or sum up a turn that `actor` deleted."""
-    rows = await tx.fetch(SQL.with_deleted_sources, ids=list(ids), actor=actor)
+async def with_deleted_sources(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
+    """Those of `ids` that derive from a deleted memory, or sum up a turn that a rule deleted."""
+    rows = await tx.fetch(SQL.with_deleted_sources, ids=list(ids))
     return {row["id"] for row in rows}
 
 

@@ -72,6 +72,7 @@ async def mark(tx: Tx, marks: Mapping[MemoryId, Mark]) -> None:
     if marks:
         successors, times, own = map(list, zip(*marks.values(), strict=True))
         await tx.execute(SQL.mark, ids=[*marks], successors=successors, times=times, own=own)
+        tx.changes.marked.update(marks)
 
 
 async def unnamed(tx: Tx, now: datetime) -> dict[MemoryId, list[MemoryId]]:
@@ -86,6 +87,7 @@ async def unnamed(tx: Tx, now: datetime) -> dict[MemoryId, list[MemoryId]]:
 async def set_names(tx: Tx, memory_id: MemoryId, names: Sequence[MemoryId]) -> None:
     """Change what a memory names, without a new version."""
     await tx.execute(SQL.set_names, id=memory_id, names=list(names) or None)
+    tx.changes.marked.add(memory_id)
 
 
 async def own_successors(tx: Tx, memory: Memory) -> list[MemoryId]:

@@ -63,7 +63,7 @@ async def record(
     if memory.source_type == ITEM:
         old_content = None
         new_content = None
-    if event in ("deleted", "recovered"):
+    if event == "recovered":
         tx.log_deletion(event, [memory.id])
     await tx.execute(
         SQL.insert_event,
@@ -85,7 +85,6 @@ async def record_deletions(
     tx: Tx, ids: Sequence[MemoryId], *, now: datetime, changed_by: str, reason: str | None
 ) -> None:
     """Append a `deleted` event for each memory in one statement, with its text unless an item's."""
-    tx.log_deletion("deleted", list(ids))
     await tx.execute(
         SQL.insert_deletions, ids=list(ids), changed_by=changed_by, reason=reason, created_at=now
     )

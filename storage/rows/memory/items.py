@@ -142,10 +142,40 @@ async def namespaces(
     return [tuple(row["labels"]) for row in rows]
 
 
+async def deletable(
+    tx: Tx,
+    agent: AgentProfile,
+    places: Sequence[Place],
+    now: datetime,
+    limit: int,
+    *,
+    with_live: bool,
+) -> list[MemoryId]:
+    """The agent's items under these keys that a rule has deleted, and perhaps the live ones."""
+    rows = await tx.fetch(
+        SQL.deletable_by_keys,
+        **_owner(agent, now),
+        namespaces=[namespace for namespace, _ in places],
+        keys=[key for _, key in places],
+        with_live=with_live,
+        limit=limit,
+    )
+    return [row["id"] for row in rows]
+
+
+async def deletable_below(
+    tx: Tx, agent: AgentProfile, prefix: str, now: datetime, limit: int
+) -> list[MemoryId]:
+    """The agent's items in a namespace and below: live ones, and those that a rule has deleted."""
+    rows = await tx.fetch(SQL.deletable_below, **_owner(agent, now), **_range(prefix), limit=limit)
+    return [row["id"] for row in rows]
+
+
 async def extend(tx: Tx, ends: Mapping[MemoryId, datetime]) -> None:
     """Postpone the expiry of undeleted items to these times."""
     ids = sorted(ends)
     await tx.execute(SQL.extend, ids=ids, ends=[ends[each] for each in ids])
+    tx.changes.marked.update(ids)
 
 
 class NewValue(msgspec.Struct, frozen=True):

@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 
 from storage.errors import Tombstoned
 from storage.filters import NO_FILTERS, Filters, arguments
+from storage.memory_changes import Cause
 from storage.model import (
     ID_BYTES,
     AgentId,
@@ -315,6 +316,8 @@ async def count_seen_again(
         restated_at=now if is_restated else None,
         repeated_by=repeated_by,
     )
+    if is_restated:
+        tx.changes.marked.add(memory_id)
 
 
 async def by_ids(tx: Tx, ids: Sequence[MemoryId], *, lock: bool = False) -> list[Memory]:
@@ -440,15 +443,40 @@ async def count_access(tx: Tx, accesses: Mapping[MemoryId, int]) -> None:
 
 
 async def soft_delete(
-    tx: Tx, ids: Sequence[MemoryId], now: datetime, actor: str, version: Hlc | None = None
+    tx: Tx,
+    ids: Sequence[MemoryId],
+    now: datetime,
+    actor: str,
+    cause: Cause,
+    version: Hlc | None = None,
 ) -> list[MemoryId]:
     """Mark rows as deleted; returns the ids of those newly marked.
 
     `version` is their new timestamp; None keeps the old one, as for replicas of other nodes'
     memories.
     """
-    rows = await tx.fetch(SQL.soft_delete, ids=list(ids), now=now, actor=actor, version=version)
-    return [row["id"] for row in rows]
+    rows = await tx.fetch(
+        SQL.soft_delete, ids=list(ids), now=now, actor=actor, cause=cause.value, version=version
+    )
+    return _note_hidden(tx, [row["id"] for row in rows], cause)
+
+
+async def set_cause(tx: Tx, ids: Sequence[MemoryId], cause: Cause) -> list[MemoryId]:
+    """Give soft-deleted rows another cause; returns the ids of those that had a different one."""
+    rows = await tx.fetch(SQL.set_cause, ids=list(ids), cause=cause.value) if ids else []
+    return _note_hidden(tx, [row["id"] for row in rows], cause)
+
+
+def _note_hidden(tx: Tx, ids: list[MemoryId], cause: Cause) -> list[MemoryId]:
+    if ids:
+        tx.changes.hide(ids, cause)
+        tx.log_deletion("hidden", (cause.value, ids))
+    return ids
+
+
+async def hidden_by(tx: Tx, ids: Sequence[MemoryId], cause: Cause) -> set[MemoryId]:
+    """Those of the memories that are soft-deleted for this cause."""
+    return {row["id"] for row in await tx.fetch(SQL.hidden_by, ids=list(ids), cause=cause.value)}
 
 
 async def supersede(
@@ -472,6 +500,7 @@ async def supersede(
         actor=actor,
         version=version,
     )
+    tx.changes.marked.update(successors)
 
 
 async def change(tx: Tx, memory: Memory) -> None:
@@ -514,6 +543,7 @@ async def count_of_agents(tx: Tx, project_id: ProjectId, agents: Sequence[AgentI
 
 async def take_over(tx: Tx, agent_id: AgentId, node_id: NodeId, limit: int) -> int:
     """Make this node the origin of up to `limit` memories of an agent; returns their number."""
+    tx.changes.has_queued_for_peers = True  # this node now sees to their second copies
     return await tx.execute(SQL.take_over, agent_id=agent_id, node_id=node_id, limit=limit)
 
 

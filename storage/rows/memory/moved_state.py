@@ -9,7 +9,7 @@ from typing import Annotated, Final, TypeVar
 import msgspec
 from msgspec import Meta, structs
 
-from storage.model import AgentId
+from storage.model import AgentId, MemoryId
 from storage.postgres.pool import Database, Record, Tx
 from storage.postgres.queries import load
 from storage.rows.deletion.removal_marks import MARK_BYTES
@@ -124,3 +124,8 @@ async def sessions_from_turns(tx: Tx, agent_id: AgentId) -> None:
 async def drop_texts(tx: Tx, agent_id: AgentId) -> None:
     """Delete the marks of the forgotten texts of an agent that has left."""
     await tx.execute(SQL.drop_texts, agent_id=agent_id)
+
+
+async def complete_arrived(tx: Tx, ids: Sequence[MemoryId]) -> None:
+    """Work out what a move does not carry: why rows are deleted, and the order of a chat."""
+    await tx.execute(SQL.complete_arrived, ids=list(ids))

@@ -91,7 +91,12 @@ async def insert(
         with_events=True,
         **arguments,
     )
-    return {row["id"] for row in rows}
+    added = {row["id"] for row in rows}
+    for each in memories:
+        if each.memory.id in added:
+            tx.changes.add(each.memory, each.vector)
+            tx.changes.has_queued_for_peers |= each.diff is not None
+    return added
 
 
 async def insert_and_commit(

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from storage.memory_changes import Cause
 from storage.model import EPOCH, AgentId, Hlc, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
@@ -291,10 +292,12 @@ async def abandoned_copies(tx: Tx, turn_ids: Sequence[MemoryId]) -> list[MemoryI
 async def rewind(tx: Tx, key: SessionKey, position: int) -> list[MemoryId]:
     """Free the positions from this one on for new turns; returns the current turns there.
 
-    The caller supersedes those. Until it has, they still count as the session's turns.
+    The caller supersedes those. Until it has, they still count as the session's turns. Deleted
+    turns there now count as deleted by the caller, so that no recovery brings them back.
     """
     await tx.execute(SQL.rewind, **_named(key), position=position)
     rows = await tx.fetch(SQL.release_turns, **_named(key), position=position)
+    await memories.set_cause(tx, [row["id"] for row in rows if row["is_deleted"]], Cause.CALLER)
     return [row["id"] for row in rows if row["is_current"]]
 
 

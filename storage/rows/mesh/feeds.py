@@ -55,6 +55,7 @@ async def append(tx: Tx, rows: Sequence[NewDelivery], now: datetime) -> None:
         again_if_before=[row.again_if_before for row in rows],
         at=now,
     )
+    tx.changes.recipients.update(row.feed for row in rows)
 
 
 async def hearers(tx: Tx, ids: Collection[MemoryId]) -> defaultdict[MemoryId, set[FeedId]]:

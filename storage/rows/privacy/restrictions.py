@@ -23,23 +23,16 @@ class RestrictedMemory(msgspec.Struct, frozen=True):
     restricted_at: datetime
 
 
-async def restrict(
-    tx: Tx, ids: Sequence[MemoryId], hidden: Sequence[MemoryId], now: datetime
-) -> list[MemoryId]:
-    """Restrict memories; returns those that were not restricted before.
-
-    `hidden` are those that this transaction soft-deleted for the restriction; `lift` returns True
-    for them.
-    """
-    rows = await tx.fetch(SQL.restrict, ids=list(ids), hidden=list(hidden), now=now)
+async def restrict(tx: Tx, ids: Sequence[MemoryId], now: datetime) -> list[MemoryId]:
+    """Restrict soft-deleted memories; returns those that were not restricted before."""
+    rows = await tx.fetch(SQL.restrict, ids=list(ids), now=now)
     tx.log_deletion("restricted", list(ids))
     return [row["id"] for row in rows]
 
 
-async def lift(tx: Tx, memory_id: MemoryId) -> bool | None:
-    """Lift a restriction; returns whether the memory was live before it, None if not restricted."""
-    row = await tx.fetchrow(SQL.lift, id=memory_id)
-    return bool(row["was_live"]) if row else None
+async def lift(tx: Tx, memory_id: MemoryId) -> bool:
+    """Lift a restriction; returns whether there was one, and it is why the memory is deleted."""
+    return bool(await tx.fetchval(SQL.lift, id=memory_id))
 
 
 async def keep_deleted(tx: Tx, ids: Sequence[MemoryId]) -> None:

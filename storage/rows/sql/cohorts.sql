@@ -55,31 +55,29 @@ SELECT m.id FROM (
 WHERE (m.agent_id, m.project_id) IS NOT DISTINCT FROM (t.agent_id, t.project_id)
   AND m.source_type = 'session-summary' AND m.deleted_at IS NULL AND NOT m.pinned AND NOT {is_exempt};
 
--- name: deleted_by
--- A page of the memories that an actor has deleted, except those that went with a source. The deletion has
+-- name: deleted_by_rules
+-- A page of the memories that rules have deleted. The deletion has
 -- overwritten `updated_at`, so the history tells when an item was last changed.
 SELECT m.id, m.deleted_at, m.agent_id, m.project_id, m.type, m.source_type, m.source_id, m.tags, m.pinned,
        is_chat_item(m.source_type, m.scope_label),
        kept_since(m.source_type, m.scope_label, m.created_at, m.restated_at, coalesce(events.changed_at, m.created_at)) AS since
 FROM memories m, LATERAL (
-    SELECT max(created_at) FILTER (WHERE event IN ('updated', 'recovered')) AS changed_at,
-           (array_agg(reason ORDER BY id DESC) FILTER (WHERE event = 'deleted'))[1] AS reason
+    SELECT max(created_at) FILTER (WHERE event IN ('updated', 'recovered')) AS changed_at
     FROM memory_history WHERE memory_id = m.id
 ) events
-WHERE m.deleted_at IS NOT NULL AND (m.deleted_at, m.id) > (:deleted_at::timestamptz, :id::bytea) AND m.updated_by = :actor
+WHERE m.deleted_at IS NOT NULL AND (m.deleted_at, m.id) > (:deleted_at::timestamptz, :id::bytea) AND m.deleted_cause = 'rule'
   AND m.deleted_at <= :until AND (m.source_type IS NOT DISTINCT FROM 'session-summary') = :summaries::boolean
-  AND events.reason IS DISTINCT FROM :with_source
   AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id)
 ORDER BY m.deleted_at, m.id LIMIT :limit;
 
 -- name: with_deleted_sources
--- Those of the memories that are derived from a deleted one, or summarise a turn that an actor has deleted.
+-- Those of the memories that are derived from a deleted one, or summarise a turn that a rule has deleted.
 SELECT m.id FROM memories m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[]) AND (
     EXISTS (SELECT FROM derived_memories d JOIN memories s ON s.id = d.source_id
             WHERE d.memory_id = m.id AND s.deleted_at IS NOT NULL OFFSET 0)
     OR m.source_type = 'session-summary' AND EXISTS (
-        SELECT FROM memories t WHERE {is_turn_of_summary} AND t.deleted_at IS NOT NULL AND t.updated_by = :actor OFFSET 0));
+        SELECT FROM memories t WHERE {is_turn_of_summary} AND t.deleted_cause = 'rule' OFFSET 0));
 
 -- name: exempt_among
 -- Those of the memories that retention must leave as they are.

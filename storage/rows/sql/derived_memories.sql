@@ -16,13 +16,13 @@ WITH RECURSIVE found AS (
 SELECT memory_id FROM found ORDER BY memory_id;
 
 -- name: recoverable_with
--- Soft-deleted memories derived directly from the given ones, whose last deletion had this reason.
+-- Soft-deleted memories derived directly from the given ones, that went with a source.
 -- All their sources must be live and not edited since, and a summary must not have a successor.
 SELECT DISTINCT m.id FROM derived_memories d
-JOIN memories m ON m.id = d.memory_id AND m.deleted_at IS NOT NULL AND m.restricted_at IS NULL
-CROSS JOIN LATERAL (SELECT h.id, h.reason FROM memory_history h WHERE h.memory_id = m.id AND h.event = 'deleted'
+JOIN memories m ON m.id = d.memory_id AND m.deleted_cause = 'source' AND m.restricted_at IS NULL
+CROSS JOIN LATERAL (SELECT h.id FROM memory_history h WHERE h.memory_id = m.id AND h.event = 'deleted'
                     ORDER BY h.id DESC LIMIT 1) deletion
-WHERE d.source_id = ANY (:ids::bytea[]) AND deletion.reason = :reason
+WHERE d.source_id = ANY (:ids::bytea[])
   AND NOT EXISTS (SELECT FROM derived_memories s
                   WHERE s.memory_id = m.id AND NOT EXISTS (SELECT FROM live_rows l WHERE l.id = s.source_id))
   AND NOT EXISTS (SELECT FROM derived_memories s JOIN memory_history h ON h.memory_id = s.source_id

@@ -12,17 +12,46 @@ CROSS JOIN LATERAL (
     LIMIT 1
 ) m;
 
+-- name: deletable_by_keys
+-- The values under these keys, and the earlier ones that a recovery could bring back.
+SELECT found.id FROM unnest((SELECT :namespaces::text[]), (SELECT :keys::text[])) AS k (namespace, key)
+CROSS JOIN LATERAL (
+    SELECT m.id FROM items m
+    WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
+      AND m.scope_label COLLATE "C" = k.namespace AND m.source_id = k.key
+      AND m.project_id IS NOT DISTINCT FROM :project_id AND (m.expires_at IS NULL OR m.expires_at > :now)
+      AND :with_live::boolean AND {is_value}
+    UNION ALL
+    SELECT m.id FROM memories m
+    WHERE {is_recoverable_item} AND m.scope_label COLLATE "C" = k.namespace AND m.source_id = k.key
+) found
+LIMIT :limit;
+
+-- name: deletable_below
+-- The same for a namespace and those below it.
+SELECT m.id FROM items m
+WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
+  AND m.project_id IS NOT DISTINCT FROM :project_id
+  AND m.scope_label COLLATE "C" BETWEEN :first AND :last AND starts_with(m.scope_label || '.', :prefix)
+  AND (m.expires_at IS NULL OR m.expires_at > :now) AND {is_value}
+UNION ALL
+SELECT m.id FROM memories m
+WHERE {is_recoverable_item}
+  AND m.scope_label COLLATE "C" BETWEEN :first AND :last AND starts_with(m.scope_label || '.', :prefix)
+LIMIT :limit;
+
 -- name: newest
--- The items in a namespace and below that meet the conditions, last changed first. The order is by
+-- The items in a namespace and below that meet the conditions, last put first. The order is by
 -- hybrid logical clock, so it holds when the wall clock is set back.
 WITH found AS MATERIALIZED (
-    SELECT m.id, m.hlc FROM items m
+    SELECT m.id, coalesce((SELECT r.put_hlc FROM memories r WHERE r.id = m.id AND r.put_hlc IS NOT NULL), m.hlc) AS hlc
+    FROM items m
     WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
       AND m.project_id IS NOT DISTINCT FROM :project_id
       AND m.scope_label COLLATE "C" BETWEEN :first AND :last AND starts_with(m.scope_label || '.', :prefix)
       AND (m.expires_at IS NULL OR m.expires_at > :now)
       AND {is_value} AND {item_conditions}
-    ORDER BY m.hlc DESC
+    ORDER BY 2 DESC
     LIMIT :limit OFFSET :offset
 )
 SELECT m.*, NULL::float8 AS score FROM found f JOIN memory_rows m ON m.id = f.id
@@ -104,7 +133,7 @@ WITH open_scopes AS MATERIALIZED (
         content_hash = g.content_hash, hash_version = g.hash_version, words = g.words::tsvector,
         indexed_chars = g.indexed_chars, metadata = g.metadata, expires_at = g.expires_at,
         updated_at = g.updated_at, updated_by = g.updated_by, origin_node = g.origin_node,
-        agent_epoch = g.agent_epoch, project_epoch = g.project_epoch, hlc = g.hlc
+        agent_epoch = g.agent_epoch, project_epoch = g.project_epoch, hlc = g.hlc, put_hlc = NULL
     FROM given g
     WHERE m.id = g.id AND m.hlc = g.version AND m.deleted_at IS NULL AND m.announced_at IS NULL
       AND NOT is_held(m.id, m.agent_id, m.project_id)

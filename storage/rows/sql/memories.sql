@@ -216,9 +216,21 @@ ON CONFLICT (memory_id) DO UPDATE SET n = memory_accesses.n + excluded.n;
 
 -- name: soft_delete
 -- Mark rows as deleted; retention removes them later. A `version` of NULL keeps `hlc`.
-UPDATE memories SET deleted_at = :now, updated_at = :now, updated_by = :actor, hlc = coalesce(:version::bigint, hlc)
+UPDATE memories SET deleted_at = :now, deleted_cause = :cause, updated_at = :now, updated_by = :actor,
+    hlc = coalesce(:version::bigint, hlc),
+    put_hlc = CASE WHEN source_type = 'store-item' THEN coalesce(put_hlc, hlc) END
 WHERE id = ANY (:ids::bytea[]) AND deleted_at IS NULL
 RETURNING id;
+
+-- name: set_cause
+-- Change why rows are deleted.
+UPDATE memories SET deleted_cause = :cause
+WHERE id = ANY (:ids::bytea[]) AND deleted_at IS NOT NULL AND deleted_cause IS DISTINCT FROM :cause
+RETURNING id;
+
+-- name: hidden_by
+-- Those of the rows that are deleted for a cause.
+SELECT id FROM memories WHERE id = ANY (:ids::bytea[]) AND deleted_cause = :cause;
 
 -- name: supersede
 -- Record the memories that replace others; a successor of NULL makes a memory current again. Without
@@ -232,7 +244,8 @@ UPDATE memories m SET superseded_by = s.successor, corrected = false, replaced =
 FROM unnest(:ids::bytea[], :successors::bytea[]) AS s (id, successor) WHERE m.id = s.id;
 
 -- name: update_memory
--- Update the columns that a new version can change.
+-- Update the columns that a new version can change. An item keeps its place in the order of puts unless it gets a new
+-- value or expiry.
 UPDATE memories SET
     scope_label = :scope_label, content = :content, original = :original, normalized_content = :normalized_content, content_hash = :content_hash,
     hash_version = :hash_version, words = :words::text::tsvector, indexed_chars = :indexed_chars, standing = :standing,
@@ -241,7 +254,10 @@ UPDATE memories SET
     created_at = :created_at, expires_at = :expires_at, deleted_at = :deleted_at, announced_at = :announced_at, updated_at = :updated_at, updated_by = :updated_by,
     origin_node = :origin_node, agent_epoch = :agent_epoch, project_epoch = :project_epoch, hlc = :hlc,
     source_type = :source_type, source_id = :source_id, metadata = :metadata, sequence = :sequence, position = :position,
-    corrects = :corrects
+    corrects = :corrects,
+    deleted_cause = CASE WHEN :deleted_at::timestamptz IS NOT NULL THEN deleted_cause END,
+    put_hlc = CASE WHEN source_type = 'store-item' AND content = :content AND expires_at IS NOT DISTINCT FROM :expires_at
+                    AND metadata::text IS NOT DISTINCT FROM :metadata::json::text THEN coalesce(put_hlc, hlc) END
 WHERE id = :id;
 
 -- name: delete_memories

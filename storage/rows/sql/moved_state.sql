@@ -67,3 +67,11 @@ WHERE NOT EXISTS (SELECT FROM memory_history WHERE memory_id = :memory_id::bytea
 SELECT mark AS place, mark, max(stamp) AS stamp, max(expires_at) AS expires_at FROM removal_marks
 WHERE (agent_mark = :agent_mark OR mark = ANY (:given::bytea[])) AND mark > coalesce(:after::bytea, '')
 GROUP BY mark ORDER BY mark LIMIT :limit;
+
+-- name: complete_arrived
+-- Give rows that came with their agent the cause of their deletion, as far as `updated_by` tells it. The items of a
+-- chat are put only once.
+UPDATE memories SET
+    deleted_cause = CASE WHEN deleted_at IS NULL THEN NULL WHEN updated_by = 'retention policy' THEN 'rule' ELSE 'unknown' END,
+    put_hlc = CASE WHEN is_chat_item(source_type, scope_label) THEN first_hlc END
+WHERE id = ANY (:ids::bytea[]) AND (deleted_at IS NOT NULL OR is_chat_item(source_type, scope_label));

@@ -10,6 +10,7 @@ WITH due AS MATERIALIZED (
     SELECT id, row_number() OVER (ORDER BY hlc, id) AS place FROM due
 )
 UPDATE memories m SET hlc = :base + r.place,
+    put_hlc = CASE WHEN put_hlc <= :latest THEN put_hlc END,
     first_hlc = CASE WHEN first_hlc > :latest THEN first_hlc - :shift ELSE first_hlc END,
     created_at = CASE WHEN created_at > :now THEN created_at - :ahead::interval ELSE created_at END,
     updated_at = CASE WHEN updated_at > :now THEN updated_at - :ahead::interval ELSE updated_at END,

@@ -1,25 +1,18 @@
--- Restriction of processing (GDPR). `restricted_at = deleted_at` marks a memory that was
--- soft-deleted only to restrict it.
+-- Restriction of processing (GDPR). A restricted memory is also soft-deleted, for that or for another cause.
 
 -- name: restrict
--- Restrict memories; `hidden` are those that this transaction soft-deleted, the others were deleted
--- before.
-UPDATE memories SET restricted_at = CASE WHEN id = ANY (:hidden::bytea[]) THEN deleted_at
-                                         ELSE greatest(:now, deleted_at + interval '1 microsecond') END
+-- Restrict memories.
+UPDATE memories SET restricted_at = greatest(:now, deleted_at)
 WHERE id = ANY (:ids::bytea[]) AND restricted_at IS NULL RETURNING id;
 
 -- name: lift
 -- Lift the restriction of a memory; returns whether it was soft-deleted only for the restriction.
-WITH due AS MATERIALIZED (
-    SELECT id, deleted_at = restricted_at AS was_live FROM memories
-    WHERE id = :id AND restricted_at IS NOT NULL FOR UPDATE
-)
-UPDATE memories m SET restricted_at = NULL FROM due WHERE m.id = due.id RETURNING due.was_live;
+UPDATE memories SET restricted_at = NULL WHERE id = :id AND restricted_at IS NOT NULL
+RETURNING deleted_cause = 'restriction';
 
 -- name: keep_deleted
--- Mark restricted memories as deleted for another reason too.
-UPDATE memories SET restricted_at = deleted_at + interval '1 microsecond'
-WHERE id = ANY (:ids::bytea[]) AND restricted_at = deleted_at;
+-- Note that the source of restricted memories is deleted.
+UPDATE memories SET deleted_cause = 'source' WHERE id = ANY (:ids::bytea[]) AND deleted_cause = 'restriction';
 
 -- name: among
 -- Those of the given memories that are restricted.

@@ -97,7 +97,7 @@ UPDATE memories m SET source_id = 'abandoned:' || encode(m.id, 'hex')
 WHERE sequence = :key AND position >= :position::integer AND agent_id = :agent_id
   AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
   AND kind = 'cell'
-RETURNING id, superseded_by IS NULL AND deleted_at IS NULL AS is_current;
+RETURNING id, superseded_by IS NULL AND deleted_at IS NULL AS is_current, deleted_at IS NOT NULL AS is_deleted;
 
 -- name: fingerprints
 -- The turns outside a range of positions, with the digest of the text as it was sent. An abandoned turn

@@ -265,7 +265,7 @@ MUTANTS = {
     ],
     "remember erase_unhidden remember import_ fetch reembed advance:1 insert_late": [
         Mutant("G2", "I7", (new_memories.SQL, "insert_memories"), "s.open_epoch = e.epoch", "true"),
-        Mutant("G3", "I4", tiers.drop_scope, "residency.fence(scope)", "pass"),
+        Mutant("G3", "I4", tiers.drop_scope, "erased_scope=scope", ""),
         Mutant("G8", "I4", driver._hide, "removal.hide_scope", "lambda *_: None"),
         Mutant("G9", "I9", find_copies, "at in refused", "False"),
         Mutant("G10", "I4", content_fetch._content, "await check_row_not_deleted", ""),

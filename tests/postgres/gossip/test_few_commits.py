@@ -336,7 +336,7 @@ async def test_a_slow_removal_from_memory_delays_no_later_tombstone(town, monkey
     await copy_store.store_new(b.mesh.replica, [copy for _, copy in found])
     slow, quick = [row for row, _ in found]
     residency = b.context.residency
-    forget = residency.forget
+    forget = residency._forget
     has_begun, may_end = trio.Event(), trio.Event()
 
     async def forget_slowly(ids):
@@ -346,7 +346,7 @@ async def test_a_slow_removal_from_memory_delays_no_later_tombstone(town, monkey
                 await may_end.wait()
         await forget(ids)
 
-    monkeypatch.setattr(residency, "forget", forget_slowly)
+    monkeypatch.setattr(residency, "_forget", forget_slowly)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(b.mesh.deletions.apply, a.id, [tombstone_of(a, slow).wire])
         await has_begun.wait()

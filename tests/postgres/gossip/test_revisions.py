@@ -19,6 +19,7 @@ from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember
 from storage.errors import NotHome
 from storage.identity import records
+from storage.memory_changes import MemoryChanges, Version
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility, id_text
 from storage.rows.memory import memories
 from tests.support.memory import lit
@@ -366,7 +367,7 @@ async def _has_card(node: MeshNode, project: bytes, agent_id: bytes) -> bool:
     return agent_id in node.access.current.projects[project].cards
 
 
-async def test_an_old_version_leaves_the_graph_when_the_link_ends_after_the_commit(
+async def test_a_version_enters_the_graph_although_the_link_ends_after_the_commit(
     town: Town,
 ) -> None:
     node = await town.node("a")
@@ -374,7 +375,9 @@ async def test_an_old_version_leaves_the_graph_when_the_link_ends_after_the_comm
     memory = await node.remember(await node.agent("writer", "roses", project), "the soil is dry")
     residency = node.context.residency
     rows = await node.db.read(memories.with_vectors, [memory.id], residency.model)
+    await node.db.transact(lambda tx: memories.change(tx, replace(memory, content="it is wet")))
     with trio.CancelScope() as link:
         link.cancel()
-        await residency.receive(node.db, rows)
-    assert (memory.id in residency.graph, residency.has_cold) == (False, True)
+        received = [Version(row.memory, row.vector) for row in rows]
+        await node.context.publisher.publish(MemoryChanges(received=received))
+    assert residency.graph.get(memory.id).content == "it is wet"

@@ -14,6 +14,7 @@ from node.memory.forget import forget, forget_matching, recover, soft_delete, so
 from node.memory.modify import Changes, modify
 from node.privacy.restriction import lift, restrict
 from storage.filters import Filters
+from storage.memory_changes import MemoryChanges
 from storage.model import AgentProfile, Memory, MemoryId, id_text
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy.holds import HoldFacts
@@ -108,7 +109,7 @@ async def forgotten_by_filter(source: Source) -> None:
 async def forgotten_by_a_peer(source: Source) -> None:
     world = source.world
     done = await apply(world, signed_by(world, source.agent, tombstone(world, source.text)))
-    await world.context.residency.forget(done.held)
+    await world.context.publisher.publish(MemoryChanges(purged={*done.held}))
 
 
 async def forgotten_under_a_hold(source: Source) -> None:

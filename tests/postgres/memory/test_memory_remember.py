@@ -22,6 +22,7 @@ from node.memory.writing.writer import CommittedBatch, RememberResult
 from storage.errors import ContentTooLarge, InvalidInput, MnemeshError, NotFound, ScopeErased
 from storage.identity import records
 from storage.identity.keyring import public_bytes
+from storage.memory_changes import MemoryChanges, Version
 from storage.model import Scope, ScopeKind, Visibility, make_memory_id
 from storage.postgres.pool import Tx
 from storage.rows.deletion import scopes
@@ -402,7 +403,7 @@ async def test_a_memory_in_a_project_is_announced_signed_by_its_agent(world: Wor
     agent = await world.agent("a1")
     project = await world.project("p1")
     notified: list[None] = []
-    world.context.notify_mesh = lambda: notified.append(None)
+    world.services.mesh.wake = lambda: notified.append(None)
     memory = await world.store(agent, "for the team", project_id=project)
     assert notified == [None]
     ((body, sig, diff_id),) = await world.rows("SELECT body, sig, diff_id FROM diffs")
@@ -441,13 +442,17 @@ async def test_only_global_memories_of_a_project_travel(
     assert await world.value("SELECT count(*) FROM diffs") == expected
 
 
+def added(memory, vector) -> MemoryChanges:
+    return MemoryChanges(added={memory.id: Version(memory, vector)})
+
+
 async def test_a_lost_race_with_a_forget_leaves_no_resident(world: World) -> None:
     agent = await world.agent("a1")
     memory = await world.store(agent, "short life")
     vector = world.graph.vector(memory.id)
     assert vector is not None
     await ending.forget(world.context, agent, [memory.id])
-    await world.context.residency.add([(memory, vector)])
+    await world.context.publisher.publish(added(memory, vector))
     assert memory.id not in world.graph
 
 
@@ -468,9 +473,9 @@ async def test_beside_a_writer_an_insert_leaves_the_loop_and_a_later_forget_wait
     monkeypatch.setattr(world.graph, "insert", paused)
     monkeypatch.setattr(type(world.graph), "is_busy", True)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(residency.add, [(memory, vector)])
+        nursery.start_soon(world.context.publisher.publish, added(memory, vector))
         await checked.wait()
-        nursery.start_soon(residency.forget, [memory.id])
+        nursery.start_soon(world.context.publisher.publish, MemoryChanges(purged={memory.id}))
         await trio.sleep(0.05)
         resumed.set()
     assert (memory.id in world.graph, residency.words.holds([memory.id])) == (False, set())
@@ -478,14 +483,15 @@ async def test_beside_a_writer_an_insert_leaves_the_loop_and_a_later_forget_wait
 
 async def test_a_lost_race_with_a_closing_leaves_no_resident(world: World) -> None:
     agent = await world.agent("a1")
-    residency = world.context.residency
     memory = await world.store(agent, "of the old epoch")
     vector = world.graph.vector(memory.id)
     assert vector is not None
-    residency.fence(Scope(ScopeKind.AGENT, agent.id))
+    await world.context.publisher.publish(
+        MemoryChanges(erased_scope=Scope(ScopeKind.AGENT, agent.id))
+    )
     world.graph.hide([memory.id])
     assert memory.id not in world.graph
-    await residency.add([(memory, vector)])
+    await world.context.publisher.publish(added(memory, vector))
     assert memory.id not in world.graph
     later = await world.store(agent, "of the next epoch")
     assert later.id in world.graph

@@ -18,7 +18,7 @@ from node.memory import forget as ending
 from node.memory.modify import Changes, modify
 from node.memory.soft_delete import supersede_rows
 from node.memory.writing.drafts import Draft, prepare
-from node.memory.writing.writer import publish, write_batch
+from node.memory.writing.writer import publish_group, write_group
 from storage.errors import NotFound
 from storage.hot.settings import HotSettings
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility
@@ -152,10 +152,10 @@ async def test_a_late_publish_of_a_new_row_leaves_a_newer_resident_as_it_is(worl
     ann = await world.agent("ann", project_id=project)
     bob = await world.agent("bob", ReadPolicy.SHARED, project_id=project)
     prepared, _ = await prepare(context, [Draft("shared at first", ann.id, project)])
-    written = await write_batch(context, [prepared[0]])
-    ((memory, _),) = written.inserted
+    written = await write_group(context, [prepared[0]])
+    ((memory, _),) = written.changes.added.values()
     await modify(context, ann, memory.id, Changes(visibility=Visibility.PRIVATE))
-    await publish(context, written)
+    await publish_group(context, written)
     assert [await world.found(one, "shared at first") for one in (ann, bob)] == [{memory.id}, set()]
 
 

@@ -23,6 +23,7 @@ from node.cli.main import cli
 from node.memory import forget as ending
 from node.memory.delivery.feed import DeliveredMemory, Feed, follow
 from storage.errors import NotFound
+from storage.memory_changes import MemoryChanges
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility
 from storage.postgres.pool import Tx
 from tests.support.memory import World
@@ -312,7 +313,7 @@ async def test_a_watch_ends_with_its_agent(port: Port) -> None:
     async with port.client("bob") as client, client.watch() as deliveries:
         await deliveries.ready()
         await world.context.agents.erase(bob.id)
-        world.context.deliveries.notify([bob.id])
+        world.context.deliveries.notify(MemoryChanges(recipients={bob.id}))
         with pytest.raises(Refused, match="no longer exists"):
             await deliveries.__anext__()
 

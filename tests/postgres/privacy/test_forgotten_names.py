@@ -191,7 +191,7 @@ async def test_a_tombstone_of_a_peer_leaves_restricted_claims(world: World) -> N
     await derive_facts(world, ann, text)
     made = [one for one in await world.value(CELLS) if one != text.id]
     await soft_delete(world.context, ann, made)
-    await world.db.transact(restrictions.restrict, made, made, world.context.now())
+    await world.db.transact(restrictions.restrict, made, world.context.now())
     await apply(world, signed_by(world, ann, tombstone(world, text)))
     assert await world.value(CELLS) == made
 

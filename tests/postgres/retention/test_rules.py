@@ -137,7 +137,7 @@ async def test_each_start_repeats_the_minute_but_only_for_an_hour(world):
 async def test_a_rule_that_is_taken_back_during_its_run_stops(world, monkeypatch):
     monkeypatch.setattr(due_memories, "SLICE_ROWS", 1)
     await old_notes(world, "one", "two", "three")
-    monkeypatch.setattr(world.context, "notify_mesh", lambda: configure(world))
+    monkeypatch.setattr(world.context.deliveries, "notify", lambda _: configure(world))
     configure(world, rules=ANNS_WEEK)
     assert await sweep(world) == 1
 

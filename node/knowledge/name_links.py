@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from node.index.context import IndexContext
 from storage.items.values import ITEM
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
@@ -16,14 +15,14 @@ SHORT_TEXTS = 1 << 11
 """Characters scanned for names on the event loop (5 ms); longer input goes to a thread."""
 
 
-async def link_names(tx: Tx, context: IndexContext, stored: Sequence[Memory]) -> None:
+async def link_names(tx: Tx, stored: Sequence[Memory]) -> None:
     """Link new texts of agents with a knowledge graph, in the transaction that stores them.
 
     Key-value items are skipped: they hold program data that is overwritten often.
     """
     scopes: dict[object, list[Memory]] = {}
     for each in stored:
-        if each.agent_id in context.graph_owners and each.source_type != ITEM:
+        if each.source_type != ITEM:
             # An epoch counts the erasures of an agent or project.
             epochs = each.agent_epoch, each.project_epoch
             scope = each.agent_id, each.user_id, each.project_id, epochs

@@ -1,14 +1,13 @@
-"""Withdraws the claims, links and pending proposals that an edited memory no longer supports."""
+"""Ends the claims, links and pending proposals that an edited memory no longer supports."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
+from datetime import datetime
 from typing import Any, Final
 
-from node.index.context import IndexContext
-from node.memory.soft_delete import hide_rows
-from storage.model import Memory, MemoryId
+from storage.model import Memory
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import derived_memories, entity_links, hints, proposals
 from storage.rows.memory import memories
@@ -19,12 +18,12 @@ _VALUES: Final = ("value", "new_value", "content")
 _NAMES: Final = ("entity", "name", "source_entity", "target_entity")
 
 
-async def withdraw_unsupported(
-    tx: Tx, context: IndexContext, old: Memory, new: Memory, keep: Collection[bytes] = ()
-) -> list[MemoryId]:
-    """Follow a change of a memory's text; returns the derived memories that were deleted.
+async def end_unsupported(
+    tx: Tx, old: Memory, new: Memory, keep: Collection[bytes], now: datetime
+) -> list[Memory]:
+    """Follow a change of a memory's text; returns the claims and assertions to delete, locked.
 
-    Claims and assertions are soft-deleted, links archived and proposals rejected. Summaries and
+    Links are archived and proposals rejected. Summaries and
     hints go with any change. `keep` has the ids of those that came with the new text, and the
     memory's own id if hints did. The caller has locked the agent's graphs.
     """
@@ -35,7 +34,6 @@ async def withdraw_unsupported(
     if not facts and not pending:
         return []
     edit = TextEdit(old.content, new.content)
-    now = context.now()
     actor = new.updated_by
     for each in pending:
         value = _texts(each.payload, _VALUES)
@@ -51,8 +49,7 @@ async def withdraw_unsupported(
     ]
     await entity_links.archive(tx, [one.id for one in ended if one.is_link], now, actor, REASON)
     ids = [one.id for one in ended if not one.is_link]
-    rows = await memories.lock_live(tx, [*ids, *await derived_memories.derived_from(tx, ids)])
-    return await hide_rows(tx, context.node, rows, actor=actor, reason=REASON)
+    return await memories.lock_live(tx, [*ids, *await derived_memories.derived_from(tx, ids)])
 
 
 def _texts(payload: Mapping[str, Any], fields: tuple[str, ...]) -> str:

@@ -1,1 +1,0 @@
-"""Keeps the knowledge graph in step with the memories that it was derived from."""

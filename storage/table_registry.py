@@ -241,6 +241,11 @@ TABLES: Final = (
         "rebuilt",
         exempt="means of several memories: recomputed or dropped without an erased input",
     ),
+    TableRules(
+        "watched_memories",
+        "unowned",
+        exempt="ids of the memories that a watcher has, until it has been told of their removal",
+    ),
     TableRules("tombstones", "unowned", exempt="ids and stamps that refuse late copies"),
     TableRules(
         "deleted_memories",

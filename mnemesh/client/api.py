@@ -28,6 +28,7 @@ from mnemesh.client.results import (
     FoundMany,
     ListedPage,
     Remembered,
+    Removal,
     StoredConversation,
 )
 from mnemesh.client.wire.values import (
@@ -72,6 +73,7 @@ __all__ = [
     "RecallFilters",
     "Refused",
     "Remembered",
+    "Removal",
     "StoredConversation",
     "Subscription",
     "conversation",

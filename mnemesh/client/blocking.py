@@ -7,7 +7,7 @@ import os
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Never, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Literal, Never, Self, TypeVar, cast, overload
 
 from mnemesh.client.address import Addresses
 from mnemesh.client.arguments import Lifetime, Moment, check_number
@@ -22,6 +22,7 @@ from mnemesh.client.exceptions import Closed
 from mnemesh.client.invocation import invoke
 from mnemesh.client.projects import TICKET_TTL_S, Project, ProjectAgent, welcome_of
 from mnemesh.client.recall_filters import FiltersLike
+from mnemesh.client.results import Delivery, Removal
 from mnemesh.client.watching import watch_request
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.values import Users
@@ -128,6 +129,7 @@ class BlockingClient(BlockingCalls):
         loop = self._route().loop
         return loop.run(lambda: work(Client(loop.connection, self._users, self._agent)))
 
+    @overload
     def watch(
         self,
         after: int | None = None,
@@ -135,16 +137,44 @@ class BlockingClient(BlockingCalls):
         about: str | Iterable[str] | None = None,
         filters: FiltersLike | None = None,
         everything: bool = False,
+        removals: Literal[False] = False,
         credit: int = 64,
         idle_s: float | None = None,
-    ) -> Deliveries:
+    ) -> Deliveries[Delivery]: ...
+
+    @overload
+    def watch(
+        self,
+        after: int | None = None,
+        *,
+        about: str | Iterable[str] | None = None,
+        filters: FiltersLike | None = None,
+        everything: bool = False,
+        removals: bool,
+        credit: int = 64,
+        idle_s: float | None = None,
+    ) -> Deliveries[Delivery | Removal]: ...
+
+    def watch(
+        self,
+        after: int | None = None,
+        *,
+        about: str | Iterable[str] | None = None,
+        filters: FiltersLike | None = None,
+        everything: bool = False,
+        removals: bool = False,
+        credit: int = 64,
+        idle_s: float | None = None,
+    ) -> Deliveries[Any]:
         """See `Client.watch`. Returns an iterator; close it to unsubscribe.
 
         The iteration stops after `idle_s` seconds without a delivery; iterating again continues it.
         None: it never stops. If a busy consumer makes the client ask the node for deliveries,
         the node has at least 0.25 s to answer.
         """
-        request = watch_request(after, credit, about, filters, everything=everything)
+        request = watch_request(
+            after, credit, about, filters, everything=everything, removals=removals
+        )
         wait_s = math.inf if idle_s is None else idle_s
         check_number(wait_s, "idle_s")
         route = self._route()

@@ -30,12 +30,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import datetime, time
 from functools import partial
 from pathlib import Path
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, Final, Literal, Self, cast
+from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, cast, overload
 
 import anyio
 import msgspec
@@ -84,10 +84,11 @@ from mnemesh.client.results import (
     FoundMany,
     ListedPage,
     Remembered,
+    Removal,
     StoredConversation,
 )
 from mnemesh.client.session_calls import SessionCalls
-from mnemesh.client.watching import watch_request
+from mnemesh.client.watching import News, result_of, watch_request
 from mnemesh.client.wire import messages, values
 from mnemesh.client.wire.messages import MessagesRemembered, RememberMessages
 from mnemesh.client.wire.readable import RawIds
@@ -670,6 +671,30 @@ class Client(ItemCalls, SessionCalls):
         await self._shared.request(messages.Ping, messages.Pong)
         return perf_counter() - started
 
+    @overload
+    def watch(
+        self,
+        after: int | None = None,
+        *,
+        about: str | Iterable[str] | None = None,
+        filters: FiltersLike | None = None,
+        everything: bool = False,
+        removals: Literal[False] = False,
+        credit: int = 64,
+    ) -> AbstractAsyncContextManager[Subscription[Delivery]]: ...
+
+    @overload
+    def watch(
+        self,
+        after: int | None = None,
+        *,
+        about: str | Iterable[str] | None = None,
+        filters: FiltersLike | None = None,
+        everything: bool = False,
+        removals: bool,
+        credit: int = 64,
+    ) -> AbstractAsyncContextManager[Subscription[Delivery | Removal]]: ...
+
     @asynccontextmanager
     async def watch(
         self,
@@ -678,8 +703,9 @@ class Client(ItemCalls, SessionCalls):
         about: str | Iterable[str] | None = None,
         filters: FiltersLike | None = None,
         everything: bool = False,
+        removals: bool = False,
         credit: int = 64,
-    ) -> AsyncIterator[Subscription]:
+    ) -> AsyncIterator[Subscription[Any]]:
         """Subscribe to the memories of other agents that concern this one.
 
         By default, those are the memories that match its description or its own memories. Instead,
@@ -687,6 +713,8 @@ class Client(ItemCalls, SessionCalls):
         asks for all that the agent may read. Pinned rules and corrections arrive whatever their
         subject.
 
+        `removals`: also get each new version of a delivered memory, and a `Removal` once the memory
+        is gone or no longer passes the filters. Such a watch has its own numbers.
         `after`: the `seq` of the last delivery that you processed; save it to resume after a
         restart without gaps and repeats, and pass the same subjects and filters again. 0: all that
         the node keeps, None: only new ones.
@@ -698,7 +726,7 @@ class Client(ItemCalls, SessionCalls):
         again, so a busy consumer does not get what was erased, forgotten or deleted meanwhile.
         """
         subscription = self._subscribe(
-            watch_request(after, credit, about, filters, everything=everything)
+            watch_request(after, credit, about, filters, everything=everything, removals=removals)
         )
         try:
             await subscription.ready()
@@ -706,13 +734,13 @@ class Client(ItemCalls, SessionCalls):
         finally:
             subscription.end()
 
-    def _subscribe(self, request: messages.Watch) -> Subscription:
+    def _subscribe(self, request: messages.Watch) -> Subscription[Any]:
         connection = self._shared.current()
         state = connection.subscribe(request, self._watching_users(), self._agent_id)
         return Subscription(connection, state)
 
 
-class Subscription:
+class Subscription(Generic[News]):
     """Iterates over deliveries by ascending `seq`, also across reconnects.
 
     It raises the error that ended it: Refused, as for an erased agent, or NodeUnavailable after
@@ -744,7 +772,7 @@ class Subscription:
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> Delivery:
+    async def __anext__(self) -> News:
         state = self._state
         if state.inbox.has_message:
             await checkpoint()  # so that credit is sent while a consumer works through the queue
@@ -752,8 +780,7 @@ class Subscription:
         while True:
             self._connection.replenish(state)
             if state.inbox.has_message:
-                delivery = state.inbox.take()
-                return Delivery(delivery.seq, delivery.memory)
+                return cast("News", result_of(state.inbox.take()))
             if state.error is not None:
                 raise state.error
             await state.changed.wait()

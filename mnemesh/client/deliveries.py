@@ -11,7 +11,7 @@ import os
 import threading
 import time
 from types import TracebackType
-from typing import Final, Self
+from typing import Final, Generic, Self, cast
 
 from mnemesh.client.backoff import Backoff
 from mnemesh.client.blocking_route import BlockingRoute
@@ -19,8 +19,15 @@ from mnemesh.client.blocking_socket import REQUEST_ID, BlockingSocket
 from mnemesh.client.connection import request_frame
 from mnemesh.client.dialing import is_permanent
 from mnemesh.client.exceptions import ClientError, Closed, ProtocolError
-from mnemesh.client.results import Delivery
-from mnemesh.client.watching import LISTEN_S, Confirmation, Inbox, Numbered, refusal_of
+from mnemesh.client.watching import (
+    LISTEN_S,
+    Confirmation,
+    Inbox,
+    News,
+    Numbered,
+    refusal_of,
+    result_of,
+)
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode
 from mnemesh.client.wire.values import Users
@@ -29,7 +36,7 @@ ANSWER_S: Final = 0.25
 """Seconds that a node has to send what it was just asked for, however short `idle_s` is."""
 
 
-class Deliveries:
+class Deliveries(Generic[News]):
     """A subscription of a BlockingClient: an iterator, and a context manager that closes it.
 
     Raises the errors of `Subscription`, and Closed when another thread closes it or the client.
@@ -77,7 +84,7 @@ class Deliveries:
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> Delivery:
+    def __next__(self) -> News:
         if os.getpid() != self._route.pid:
             raise Closed("a subscription does not pass through a fork; call `watch` again")
         deadline = time.monotonic() + self._idle_s
@@ -116,7 +123,7 @@ class Deliveries:
         self._socket = opened
         return opened
 
-    def _receive(self, deadline: float) -> Delivery:
+    def _receive(self, deadline: float) -> News:
         """The next delivery. Raises StopIteration at the deadline."""
         while True:
             self._check_open()
@@ -125,8 +132,7 @@ class Deliveries:
             if self._inbox.is_stale():
                 self._ask_again(opened)
             elif self._inbox.has_message:
-                delivery = self._inbox.take()
-                return Delivery(delivery.seq, delivery.memory)
+                return cast("News", result_of(self._inbox.take()))
             else:
                 self._grant_credit(opened)
                 self._listen(opened, deadline)

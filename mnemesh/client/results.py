@@ -129,3 +129,14 @@ class Delivery(msgspec.Struct, frozen=True):
     def id(self) -> str:
         """The memory's id as UUID text."""
         return self.memory.id
+
+
+class Removal(msgspec.Struct, frozen=True):
+    """The notice that a delivered memory is gone, or no longer passes the watch's filters."""
+
+    seq: int  # as that of a delivery
+    id: str  # of the memory, as UUID text
+
+    @property
+    def memory(self) -> None:
+        """A notice has no text, which tells it from a `Delivery`."""

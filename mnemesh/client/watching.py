@@ -11,14 +11,16 @@ import logging
 import time
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
 from mnemesh.client.arguments import as_tuple, check_credit
 from mnemesh.client.exceptions import InvalidArgument, Refused
 from mnemesh.client.recall_filters import FiltersLike, as_filters
+from mnemesh.client.results import Delivery, Removal
 from mnemesh.client.wire import messages
+from mnemesh.client.wire.readable import id_text
 
 log = logging.getLogger(__name__)
 
@@ -30,10 +32,12 @@ would look like one that arrived while the event loop was blocked or the process
 PACE_DECAY: Final = 0.75
 """The share of a consumer's estimated time per message that remains after a quicker message."""
 
-Numbered: TypeAlias = messages.Delivery
+Numbered: TypeAlias = messages.Delivery | messages.Removal
 """The messages of a subscription that have a `seq` and use up credit."""
 Confirmation: TypeAlias = messages.Watching | messages.Rewound
 """The replies after which a subscription's messages are those that it last asked for."""
+News = TypeVar("News", bound=Delivery | Removal)
+"""What a subscription yields: deliveries, and notices only if it has asked for them."""
 
 
 class Inbox:
@@ -167,19 +171,31 @@ def watch_request(
     filters: FiltersLike | None,
     *,
     everything: bool,
+    removals: bool,
 ) -> messages.Watch:
     """The request for the arguments of `watch`, with a provisional id. Raises InvalidArgument."""
     check_credit(credit)
-    if about is None and filters is None and not everything:
+    if about is None and filters is None and not (everything or removals):
         return messages.Watch(1, after, credit)
     subjects = () if about is None else as_tuple(about, "about")
     if about is not None and not subjects:
         raise InvalidArgument("about: expected at least one subject")
-    return messages.WatchFor(1, after, credit, subjects, as_filters(filters), everything)
+    kind = messages.WatchWithRemovals if removals else messages.WatchFor
+    return kind(1, after, credit, subjects, as_filters(filters), everything)
+
+
+def result_of(message: Numbered) -> Delivery | Removal:
+    """A message as the consumer gets it."""
+    if isinstance(message, messages.Removal):
+        return Removal(message.seq, id_text(message.memory))
+    return Delivery(message.seq, message.memory)
 
 
 def refusal_of(request: messages.Watch, version: int) -> Refused | None:
     """The error if a node with this protocol version would not understand the request."""
+    if version < messages.REMOVALS_VERSION and isinstance(request, messages.WatchWithRemovals):
+        text = "removals need a node of version 0.8 or later; upgrade the node"
+        return Refused("node_outdated", text, False)
     if version >= messages.WISH_VERSION or not isinstance(request, messages.WatchFor):
         return None
     text = "about, filters and everything need a node of version 0.7 or later; upgrade the node"

@@ -278,7 +278,8 @@ SKILLS: Final[Mapping[str, Skill]] = {
     "watch": Skill(
         watch,
         "Receive other agents' new memories as they arrive, until you cancel the task. about, "
-        "filters or everything replace the agent's interests.",
+        "filters or everything replace the agent's interests. removals: also get edits, and a "
+        "notice when a memory is gone.",
         '{"skill": "watch", "about": "suppliers and prices"}',
         _watch,
     ),

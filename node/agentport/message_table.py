@@ -231,6 +231,7 @@ def _watch_for(services: Services, request: messages.WatchFor) -> WatchInput:
         after=request.after,
         about=about,
         everything=request.everything,
+        removals=isinstance(request, messages.WatchWithRemovals),
     )
 
 
@@ -354,5 +355,6 @@ MESSAGES: Final[Mapping[type[messages.Message], MessageRow[Any, Any, Any]]] = {
     messages.Ping: MessageRow(health, lambda _, m: Nothing(), views.pong),
     messages.Watch: MessageRow(watch, lambda _, m: WatchInput(after=m.after), views.watching),
     messages.WatchFor: MessageRow(watch, _watch_for, views.watching),
+    messages.WatchWithRemovals: MessageRow(watch, _watch_for, views.watching),
 }
 """`AgentSession` handles Hello, Cancel, Credit and Rewind (flow control), and Invoke itself."""

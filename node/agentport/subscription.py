@@ -10,7 +10,7 @@ from mnemesh.client.exceptions import ProtocolError
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode
 from node.agentport import views
-from node.memory.delivery.feed import DeliveredMemory, Feed
+from node.memory.delivery.feed import Feed, Numbered, RemovedMemory
 from node.services import Services
 from storage.model import AgentId
 
@@ -44,7 +44,7 @@ class DeliveryWindow:
         self.rewind_to = None
         return after
 
-    async def read(self, feed: Feed) -> list[DeliveredMemory]:
+    async def read(self, feed: Feed) -> list[Numbered]:
         """Wait for credit and for deliveries. A rewind ends the wait, without any."""
         with trio.CancelScope() as self._reading:
             while self._credit == 0:
@@ -95,5 +95,10 @@ async def deliver(
             if window.rewind_to is not None:
                 break
             window.spend()
-            memory = views.memory(services, each.memory)
-            await send(encode(messages.Delivery(request_id, each.seq, memory)))
+            await send(encode(_message(services, request_id, each)))
+
+
+def _message(services: Services, request_id: int, each: Numbered) -> messages.Reply:
+    if isinstance(each, RemovedMemory):
+        return messages.Removal(request_id, each.seq, each.id)
+    return messages.Delivery(request_id, each.seq, views.memory(services, each.memory))

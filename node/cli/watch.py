@@ -33,6 +33,12 @@ erased meanwhile, so the command then asks the node for them again."""
 )
 @click.option("--everything", is_flag=True, help="All memories that the agent may read.")
 @click.option(
+    "--removals",
+    is_flag=True,
+    help="Also print each new version of a memory, and a notice when it is gone or no longer "
+    "passes the filters.",
+)
+@click.option(
     "--after",
     type=click.IntRange(min=0),
     metavar="SEQ",
@@ -49,6 +55,7 @@ def watch(
     agent: str | None,
     about: tuple[str, ...],
     everything: bool,
+    removals: bool,
     by: str | None,
     after: int | None,
     count: int | None,
@@ -78,6 +85,7 @@ def watch(
     wish = exact_query_filters(
         {**filters, "agent": authors, "about": about, "everything": everything or None}
     )
+    wish |= {"removals": True} if removals else {}
     left = count
     connected = waiting = was_blocked = False
     while left is None or left > 0:
@@ -96,7 +104,7 @@ def watch(
                         after = message["after"]
                     if missed := message.get("missed"):
                         click.echo(_gap(missed, message["after"]), err=True)
-                    if "memory" not in message:
+                    if "seq" not in message:
                         if _is_closed():
                             return
                         waiting = False
@@ -166,6 +174,8 @@ def _parse(node: Node, line: str) -> dict[str, Any]:
 
 
 def _line(message: dict[str, Any]) -> str:
+    if "removed" in message:
+        return f"{message['seq']}  removed  {safe(message['removed'])}"
     memory = message["memory"]
     return f"{message['seq']}  {safe(writer(memory))}  {safe(one_line(memory['content']))}"
 

@@ -427,3 +427,5 @@ async def _check_recoverable(tx: Tx, context: WriteContext, row: Memory) -> None
     equal = await memories.find_duplicate(tx, row)
     if equal is not None:
         raise StateConflict("duplicate", "the same text was stored again", equal.id)
+    if row.source_type == ITEM and await memories.hidden_by(tx, [row.id], Cause.NEWER_ITEM):
+        raise StateConflict("item", "a colleague has put or deleted the item's key since")

@@ -33,6 +33,7 @@ _UNFINISHED: Final = frozenset(
         messages.Watching,
         messages.WatchingAfterGap,
         messages.Delivery,
+        messages.Removal,
         messages.Rewound,
         messages.ResultPart,
     )

@@ -41,7 +41,8 @@ from mnemesh.client.wire.values import (
 
 VERSION: Final = 5
 REWIND_VERSION: Final = 5
-"""The first protocol with `Rewind` and `Rewound`, that of release 0.8."""
+REMOVALS_VERSION: Final = 5
+"""The first protocol with `Rewind`, `WatchWithRemovals` and their replies, that of release 0.8."""
 WISH_VERSION: Final = 4
 """The first protocol with `WatchFor`, `WatchingAfterGap` and `ForAgent`, that of release 0.7."""
 TIMED_VERSION: Final = 3
@@ -160,6 +161,10 @@ class WatchFor(Watch, tag=26, frozen=True):
     about: tuple[str, ...] = ()
     filters: RecallFilters | None = None
     everything: bool = False
+
+
+class WatchWithRemovals(WatchFor, tag=34, frozen=True):
+    """A `WatchFor` that also gets every new version of its memories, and `Removal` notices."""
 
 
 class Credit(Message, tag=10, frozen=True):
@@ -341,6 +346,7 @@ NumberedRequest: TypeAlias = (
     | Ping
     | Watch
     | WatchFor
+    | WatchWithRemovals
     | Credit
     | Rewind
     | Modify
@@ -588,6 +594,14 @@ class Rewound(Message, tag=28, frozen=True):
     id: int  # of the `Watch`
 
 
+class Removal(Message, tag=29, frozen=True):
+    """A delivered memory is no longer among those of the watch. It counts as a delivery."""
+
+    id: int  # of the `Watch`
+    seq: int
+    memory: RawId
+
+
 Reply: TypeAlias = (
     Welcome
     | Remembered
@@ -617,4 +631,5 @@ Reply: TypeAlias = (
     | Late
     | WatchingAfterGap
     | Rewound
+    | Removal
 )

@@ -42,6 +42,10 @@ class Listener(msgspec.Struct, frozen=True, eq=False):
         """The agent that reads the feed."""
         return self.viewer.agent_id
 
+    def may_read(self, memory: Resident, now_ms: int) -> bool:
+        """Whether a memory is a colleague's, and visible to the agent."""
+        return self.agent_id != memory.agent_id and visible(memory, self.viewer, now_ms)
+
 
 class Nearest(NamedTuple):
     """The interest of a listener that a memory matches best, or misses least."""
@@ -61,11 +65,7 @@ class Listeners:
 
     def readers(self, memory: Resident, now_ms: int) -> list[Listener]:
         """Those that may read a memory, apart from its author."""
-        return [
-            each
-            for each in self.all
-            if each.agent_id != memory.agent_id and visible(memory, each.viewer, now_ms)
-        ]
+        return [each for each in self.all if each.may_read(memory, now_ms)]
 
     def nearest(self, q: Quantised) -> dict[FeedId, Nearest]:
         """For each feed that has interests, the nearest one."""

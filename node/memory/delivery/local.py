@@ -7,7 +7,6 @@ feeds. Subscribers are notified afterwards, and read the rows.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from datetime import UTC, datetime
 from typing import Final
 from weakref import WeakValueDictionary
 
@@ -18,18 +17,19 @@ from numpy.typing import NDArray
 from gossip.cores.affinity import from_q8, quantise_stored
 from gossip.hooks import Announced
 from node.memory.delivery.listeners import Listener, Listeners, is_wanted
+from node.memory.delivery.watched import WatchedMemories
 from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
 from storage.memory_changes import MemoryChanges
 from storage.model import Memory, MemoryId, MemoryKind, Resident, Visibility
 from storage.postgres.pool import Tx
+from storage.rows.memory import memories
 from storage.rows.memory.memories import StoredMemory
 from storage.rows.memory.new_memories import NewMemory
 from storage.rows.mesh import feeds
 from storage.rows.mesh.diffs import DiffRow
-from storage.rows.mesh.feeds import FeedId, NewDelivery
+from storage.rows.mesh.feeds import ALWAYS, FeedId, NewDelivery
 
-ALWAYS: Final = datetime.max.replace(tzinfo=UTC, microsecond=0)
 MAX_UNNOTIFIED: Final = 10_000
 """Only the copies of failed transactions pile up."""
 
@@ -39,6 +39,8 @@ class LocalDelivery:
 
     def __init__(self, node: LocalNode) -> None:
         self.listeners = Listeners()
+        self.watched: WeakValueDictionary[FeedId, WatchedMemories] = WeakValueDictionary()
+        """The subscriptions with removals, for as long as a watch has them open."""
         self._node = node
         self._waiting: WeakValueDictionary[FeedId, trio.Event] = WeakValueDictionary()
         self._unnotified: dict[MemoryId, set[FeedId]] = {}
@@ -78,6 +80,13 @@ class LocalDelivery:
             self._unnotified = {}
         for row in await self._write(tx, self.listeners, batch):
             self._unnotified.setdefault(row.memory_id, set()).add(row.feed)
+
+    async def offer(self, tx: Tx, ids: Sequence[MemoryId], model: str) -> None:
+        """`deliver` for memories that are current again without a new version."""
+        if ids and self.listeners.all:
+            rows = await memories.with_vectors(tx, ids, model)
+            batch = [Announced(one.memory, None, quantise_stored(one.vector).raw) for one in rows]
+            await self.deliver(tx, batch)
 
     async def catch_up(self, tx: Tx, listener: Listener, rows: Sequence[StoredMemory]) -> None:
         """Offer stored memories to one feed; it gets those again that have changed since."""
@@ -128,16 +137,22 @@ class LocalDelivery:
         return [one for one in readers if one.feed in following or is_wanted(one, memory, nearest)]
 
     def notify(self, changes: MemoryChanges) -> None:
-        """Wake the subscribers of the feeds that a commit has delivered to."""
+        """Wake the subscribers of the feeds that a commit concerns."""
         recipients = {*changes.recipients}
         for each in changes.received:
             recipients.update(self._unnotified.pop(each.memory.id, ()))
+        if self.watched:
+            recipients.update(feed for feed, each in self.watched.items() if each.note(changes))
+        self.wake(recipients)
+
+    def wake(self, recipients: Iterable[FeedId]) -> None:
+        """Have the subscribers of these feeds read again."""
         for feed in recipients:
             if (waiting := self._waiting.pop(feed, None)) is not None:
                 waiting.set()
 
     def next_delivery(self, feed: FeedId) -> trio.Event:
-        """An event that the feed's next `notify` sets; get it before reading the rows."""
+        """An event that the feed's next `wake` sets; get it before reading the rows."""
         return self._waiting.setdefault(feed, trio.Event())
 
 

@@ -4,6 +4,8 @@ A subscription is known by a keyed hash of what it asks for, so a watch with the
 resumes it. Its subjects and filters stay in RAM, where it is *active* until a day after its last
 use: it gets deliveries, and the node's profile asks peers for its memories. When it becomes active
 again, it is offered what the node has stored meanwhile, and repair fetches what peers have.
+
+A subscription with removals gets no deliveries here, since its readers compare; see `watched.py`.
 """
 
 from __future__ import annotations
@@ -30,15 +32,14 @@ from node.memory.delivery.listeners import Listener, Listeners, Source
 from node.memory.delivery.local import LocalDelivery
 from storage.errors import InvalidInput
 from storage.filters import NO_FILTERS, Filters, arguments
-from storage.identity import clock
 from storage.local_node import LocalNode
-from storage.model import AgentProfile, Hlc, ProjectId, ReadPolicy, Scope, ScopeKind, to_ms
+from storage.model import EPOCH, AgentProfile, Hlc, ProjectId, ReadPolicy, Scope, ScopeKind
 from storage.postgres.pool import Database, Tx
 from storage.rows.deletion import scopes, user_scopes
 from storage.rows.memory import memories
 from storage.rows.mesh import subscriptions
 from storage.rows.mesh.feeds import FeedId
-from storage.rows.mesh.subscriptions import Coverage
+from storage.rows.mesh.subscriptions import WRITE_TIME, Coverage, rights_of
 from storage.users import EVERYONE
 
 ACTIVE_S: Final = 86_400.0
@@ -46,10 +47,6 @@ MAX_ACTIVE: Final = 512
 """Beyond this number, the one that was used longest ago rests. No open watch is among those."""
 COVER_S: Final = 3_600.0
 """How often the progress of active subscriptions is saved."""
-WRITE_TIME: Final = timedelta(minutes=10)
-"""A write commits within this time after it has read the clock."""
-CLOCK_ERROR: Final = timedelta(seconds=5)
-"""How far a peer's clock may lag, so that a memory seems older than the subscription."""
 PAGE: Final = 250
 
 
@@ -65,12 +62,17 @@ class Wish(msgspec.Struct, frozen=True):
 
     about: tuple[str, ...] = ()
     filters: Filters = NO_FILTERS
+    removals: bool = False
+    by_interests: bool = False  # only with removals; otherwise, that is the agent's own feed
 
 
 @dataclass(eq=False)
 class _Active:
     agent: AgentProfile  # with the users that the subscriber sees
     filters: Filters
+    removals: bool
+    by_interests: bool
+    rights: bytes  # those with which it has caught up
     vectors: Vectors  # of its subjects
     subjects: tuple[Interest, ...]
     background: Background | None  # on which the subjects were measured
@@ -104,36 +106,47 @@ class Subscriptions:
         """The id of a subscription."""
         filters = {key: each for key, each in arguments(wish.filters).items() if each is not None}
         asked = ("subscription", agent.id, agent.users, sorted({*wish.about}), filters)
-        return hmac.digest(self.node.scopes.handle_key, msgspec.msgpack.encode(asked), "sha256")[
-            :16
-        ]
+        with_removals = (wish.by_interests,) if wish.removals else ()
+        encoded = msgspec.msgpack.encode((*asked, *with_removals))
+        return hmac.digest(self.node.scopes.handle_key, encoded, "sha256")[:16]
 
     async def begin(self, agent: AgentProfile, wish: Wish, *, with_stored: bool) -> None:
         """Let a subscription cover all from now on, or `with_stored` also the recent past.
 
-        Raises ScopeErased and UserRestricted.
+        With removals, that is all of the past. Such a subscription is stored without its user, so
+        that it can tell of the user's erasure. Raises ScopeErased and UserRestricted.
         """
         feed = self.feed_of(agent, wish)
         now = self.node.wall()
-        oldest = now - self.kept()
-        start = oldest if with_stored else now
-        coverage = Coverage(clock.from_millis(max(0, to_ms(start - CLOCK_ERROR))), start)
+        oldest = self._oldest(wish)
+        coverage = Coverage.beginning(oldest if with_stored else now)
+        user_id = None if wish.removals else agent.user_id
 
         async def save(tx: Tx) -> bool:
             await self.node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
             await user_scopes.check_writable(tx, agent.id, agent.project_id, agent.user_id)
-            return await subscriptions.begin(tx, feed, agent, coverage, expired_before=oldest)
+            return await subscriptions.begin(
+                tx, feed, agent, user_id, coverage, now, expired_before=oldest
+            )
 
         async with self._activating:
             if await self.db.transact(save):
                 await self._activate(feed, agent, wish, may_have_missed=with_stored)
 
+    def _oldest(self, wish: Wish) -> datetime:
+        """The time of the oldest memories that a subscription can be offered."""
+        return EPOCH if wish.removals else self.node.wall() - self.kept()
+
     async def use(self, feed: FeedId, agent: AgentProfile, wish: Wish) -> None:
         """Keep a subscription active, or make it so. Raises UnknownSequence if it is gone."""
-        if not self._touch(feed, agent):
+        while not self._touch(feed, agent):
             async with self._activating:
                 if not self._touch(feed, agent):
                     await self._activate(feed, agent, wish, may_have_missed=True)
+
+    def listener(self, feed: FeedId) -> Listener:
+        """What a subscription may read and wants; call it right after `use`."""
+        return self._listener_of(feed, self._active[feed])
 
     def _touch(self, feed: FeedId, agent: AgentProfile) -> bool:
         active = self._active.get(feed)
@@ -147,22 +160,39 @@ class Subscriptions:
     ) -> None:
         if (earlier := self._active.get(feed)) is not None:
             earlier.has_caught_up = False
-        coverage = await self.db.transact(subscriptions.resume, feed, agent)
+        viewer = self.agents.viewer(self.agents.get(agent.id) or agent)
+        coverage = await self.db.transact(
+            subscriptions.resume, feed, viewer, self._oldest(wish), self.node.wall()
+        )
         if coverage is None:
             raise UnknownSequence
         vectors = await self.embedder.embed(sorted({*wish.about}))
         background = self.interests.backgrounds.get(agent.project_id)
         subjects = await self.interests.in_subjects(agent, vectors)
-        now = trio.current_time()
-        active = _Active(agent, wish.filters, vectors, subjects, background, coverage.since, now)
+        since = coverage.since
+        if wish.removals:  # peers are asked for no more than for other subscriptions
+            since = max(since, Coverage.beginning(self.node.wall() - self.kept()).since)
+        active = _Active(
+            agent,
+            wish.filters,
+            wish.removals,
+            wish.by_interests,
+            rights_of(viewer),
+            vectors,
+            subjects,
+            background,
+            since,
+            used_at=trio.current_time(),
+        )
         self._active[feed] = active
         if len(self._active) > MAX_ACTIVE:
             del self._active[min(self._active, key=lambda each: self._active[each].used_at)]
         self._build()
-        if may_have_missed:
-            await self._catch_up(self._listener_of(feed, active), agent, coverage.covered_until)
-        await self.db.transact(subscriptions.cover, [feed], self.node.wall() - WRITE_TIME)
-        active.has_caught_up = True
+        if not wish.removals:
+            if may_have_missed:
+                await self._catch_up(self._listener_of(feed, active), agent, coverage.covered_until)
+            await self.db.transact(subscriptions.cover, [feed], self.node.wall() - WRITE_TIME)
+        active.has_caught_up = active.rights == rights_of(self._listener_of(feed, active).viewer)
         await self.tell_peers()
 
     async def _catch_up(self, listener: Listener, agent: AgentProfile, since: datetime) -> None:
@@ -198,7 +228,7 @@ class Subscriptions:
         now = trio.current_time()
         if now - self._covered_at >= COVER_S:
             self._covered_at = now
-            if complete := [feed for feed, each in self._active.items() if each.has_caught_up]:
+            if complete := [feed for feed, each in self._fed().items() if each.has_caught_up]:
                 await self.db.transact(subscriptions.cover, complete, self.node.wall() - WRITE_TIME)
         ended = {
             feed
@@ -208,6 +238,10 @@ class Subscriptions:
         erasures = self.db.changes.version("erasures", "erasure_batches")
         if erasures != self._erasures and (active := {*self._active}):
             ended |= active - await self.db.read_committed(subscriptions.existing, active)
+            # These rows do not say whose they are. An open watch becomes active again.
+            ended |= {
+                feed for feed, each in self._active.items() if each.removals and each.agent.user_id
+            }
         self._erasures = erasures
         for feed in ended:
             self._active.pop(feed, None)
@@ -227,9 +261,19 @@ class Subscriptions:
         states = self.interests.states.values()
         readers = [each for each in states if each.agent.read_policy is not ReadPolicy.ISOLATED]
         listeners = [*map(self._listener_of_agent, readers)]
-        listeners += [self._listener_of(feed, each) for feed, each in self._active.items()]
+        for feed, each in self._active.items():
+            listener = self._listener_of(feed, each)
+            if not each.removals:
+                listeners.append(listener)
+            if rights_of(listener.viewer) != each.rights:
+                each.has_caught_up = False
+                self.delivery.wake([feed])
         self.delivery.listeners = Listeners(listeners)
         self.version += 1
+
+    def _fed(self) -> dict[FeedId, _Active]:
+        """The active subscriptions that writers deliver to."""
+        return {feed: each for feed, each in self._active.items() if not each.removals}
 
     def _listener_of_agent(self, state: AgentState) -> Listener:
         """Its feed has the memories of all users; a watch shows only those of its own."""
@@ -246,13 +290,17 @@ class Subscriptions:
 
     def _listener_of(self, feed: FeedId, active: _Active) -> Listener:
         agent = self.agents.get(active.agent.id) or active.agent
+        interests: tuple[tuple[Source, Interest], ...]
+        interests = tuple(("subscription", each) for each in active.subjects)
+        if active.by_interests and (state := self.interests.states.get(agent.id)):
+            interests = self._listener_of_agent(state).interests
         return Listener(
             feed,
             self.agents.viewer(replace(agent, users=active.agent.users)),
             self._handle(agent),
-            tuple(("subscription", each) for each in active.subjects),
+            interests,
             active.filters,
-            takes_any_subject=not active.subjects,
+            takes_any_subject=not (active.subjects or active.by_interests),
         )
 
     def _handle(self, agent: AgentProfile) -> bytes:
@@ -285,7 +333,7 @@ class Subscriptions:
             agent = self.agents.get(each.agent.id)
             if agent is None or agent.project_id != project_id:
                 continue
-            if agent.read_policy is ReadPolicy.ISOLATED:
+            if agent.read_policy is ReadPolicy.ISOLATED or each.by_interests:
                 continue
             if each.agent.user_id is not None:
                 users_since.append(each.since)

@@ -13,7 +13,7 @@ from node.api.inputs import Flag, IncludeGeneral, Name, SequenceNumber, Subjects
 from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, encode
 from node.api.route import EVENTS, NDJSON, Reply, Route
-from node.memory.delivery.feed import PAGE, DeliveredMemory, Feed, follow
+from node.memory.delivery.feed import PAGE, Feed, Numbered, RemovedMemory, follow
 from node.memory.delivery.subscriptions import Wish
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.search.operations.recall import HitFilters, resolve_filters
@@ -22,7 +22,7 @@ from node.validation import not_allowed
 from storage.content import check_text
 from storage.errors import InvalidInput
 from storage.filters import NO_FILTERS
-from storage.model import AgentProfile
+from storage.model import AgentProfile, id_text
 
 KEEP_ALIVE_S: Final = 15.0
 """Seconds without a delivery after which a watch sends a blank line or a comment."""
@@ -34,6 +34,9 @@ class WatchInput(HitFilters):
 
     `about` names one or several subjects. It, the filters and `everything` replace the agent's
     interests. Each combination of them has its own numbers, so pass the same one to resume.
+
+    With `removals`, the watch also has each new version of a delivered memory, and a notice once
+    the memory is gone or no longer passes the filters. Such a watch has its own numbers, too.
     """
 
     agent_id: Name | None = None
@@ -42,6 +45,7 @@ class WatchInput(HitFilters):
     after: SequenceNumber = None
     about: Subjects = ()
     everything: Flag = False
+    removals: Flag = False
 
 
 class Subscribed(Result):
@@ -50,6 +54,7 @@ class Subscribed(Result):
     watching: bool
     after: int
     missed: Omittable[int] = UNSET  # deliveries after that number that the node no longer keeps
+    removals: Omittable[bool] = UNSET
 
 
 class DeliveryInfo(Result):
@@ -59,14 +64,28 @@ class DeliveryInfo(Result):
     memory: MemoryInfo
 
 
-def _deliveries(call: Call, given: WatchInput, feed: Feed) -> Reply[Subscribed | DeliveryInfo]:
+class RemovalInfo(Result):
+    """The id of a delivered memory that is no longer among those of the watch."""
+
+    seq: int
+    removed: str
+
+
+def _deliveries(
+    call: Call, given: WatchInput, feed: Feed
+) -> Reply[Subscribed | DeliveryInfo | RemovalInfo]:
     """Deliveries as server-sent events for a client that accepts them, else as lines."""
 
-    def data(each: DeliveredMemory) -> bytes:
+    def data(each: Numbered) -> bytes:
         return encode(delivery_info(call.services, each))
 
+    def event(each: Numbered) -> bytes:
+        name = b"removal" if isinstance(each, RemovedMemory) else b"memory"
+        return b"id: %d\nevent: %b\ndata: %b\n\n" % (each.seq, name, data(each))
+
     async def lines() -> AsyncGenerator[bytes, None]:
-        yield encode(Subscribed(True, feed.after, missed=feed.missed or UNSET)) + b"\n"
+        first = Subscribed(True, feed.after, feed.missed or UNSET, given.removals or UNSET)
+        yield encode(first) + b"\n"
         while True:
             found = await feed.read(PAGE, KEEP_ALIVE_S)
             yield b"".join(data(each) + b"\n" for each in found) or b"\n"
@@ -76,8 +95,7 @@ def _deliveries(call: Call, given: WatchInput, feed: Feed) -> Reply[Subscribed |
         yield b'event: watching\ndata: {"after":%d%b}\n\n' % (feed.after, missed)
         while True:
             found = await feed.read(PAGE, KEEP_ALIVE_S)
-            parts = (b"id: %d\nevent: memory\ndata: %b\n\n" % (one.seq, data(one)) for one in found)
-            yield b"".join(parts) or b": still here\n\n"
+            yield b"".join(map(event, found)) or b": still here\n\n"
 
     if _wants_events(call):
         return Reply(stream=events(), endless=True, media_type=EVENTS)
@@ -105,7 +123,7 @@ async def watch(call: Call, given: WatchInput) -> Feed:
 
 
 def _wish(call: Call, agent: AgentProfile, given: WatchInput) -> Wish | None:
-    """What the subscriber asks for; None if it leaves that to the agent's interests."""
+    """What the subscriber asks for; None for the agent's own feed."""
     if given.everything and given.about:
         raise InvalidInput("about and everything cannot be combined")
     for subject in given.about:
@@ -114,8 +132,8 @@ def _wish(call: Call, agent: AgentProfile, given: WatchInput) -> Wish | None:
     filters = resolve_filters(call, agent, given)
     has_filters = filters != NO_FILTERS
     if not (given.about or given.everything or has_filters):
-        return None
-    return Wish(given.about, filters if has_filters else NO_FILTERS)
+        return Wish(removals=True, by_interests=True) if given.removals else None
+    return Wish(given.about, filters if has_filters else NO_FILTERS, given.removals)
 
 
 def _wants_events(call: Call) -> bool:
@@ -130,6 +148,8 @@ def _last_event(call: Call) -> int:
     return int(text)
 
 
-def delivery_info(services: Services, delivered: DeliveredMemory) -> DeliveryInfo:
-    """A delivery as HTTP and A2A show it."""
+def delivery_info(services: Services, delivered: Numbered) -> DeliveryInfo | RemovalInfo:
+    """A delivery or a notice as HTTP and A2A show it."""
+    if isinstance(delivered, RemovedMemory):
+        return RemovalInfo(delivered.seq, id_text(delivered.id))
     return DeliveryInfo(delivered.seq, memory_info(services, delivered.memory))

@@ -77,6 +77,8 @@ async def apply(
         if (due := due_mark(context, each)) and not (due.is_own or each.present.is_own)
     }
     await corrections.mark(tx, others)
+    current = [memory_id for memory_id, mark in others.items() if mark.successor is None]
+    await context.deliveries.offer(tx, current, context.embedder.model_id)
 
 
 async def end(

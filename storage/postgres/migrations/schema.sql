@@ -1334,6 +1334,7 @@ CREATE TABLE public.deliveries (
     status text NOT NULL,
     at timestamp with time zone NOT NULL,
     number bigint,
+    passed_over boolean DEFAULT false NOT NULL,
     CONSTRAINT deliveries_recipient_kind_check CHECK ((recipient_kind = ANY (ARRAY['peer'::text, 'agent'::text]))),
     CONSTRAINT deliveries_status_check CHECK ((status = ANY (ARRAY['intent'::text, 'stored'::text, 'relayed'::text, 'served'::text, 'dup'::text, 'timeout'::text, 'refused'::text])))
 );
@@ -2273,7 +2274,9 @@ CREATE TABLE public.subscriptions (
     covered_until timestamp with time zone NOT NULL,
     delivered bigint DEFAULT 1 NOT NULL,
     purged_number bigint DEFAULT 0 NOT NULL,
-    purged_at timestamp with time zone
+    purged_at timestamp with time zone,
+    rights bytea,
+    used_at timestamp with time zone
 );
 ALTER TABLE ONLY public.subscriptions ALTER COLUMN user_id SET STATISTICS 0;
 
@@ -2294,6 +2297,14 @@ CREATE TABLE public.sync_marks (
     diffs_tau_ppm integer DEFAULT 0 NOT NULL,
     synced_ms bigint,
     reported_ms bigint
+);
+
+CREATE TABLE public.watched_memories (
+    subscription public.id16 NOT NULL,
+    memory_id public.memory_id NOT NULL,
+    number bigint NOT NULL,
+    version bigint,
+    at timestamp with time zone NOT NULL
 );
 
 CREATE TABLE public.withdrawals (
@@ -2584,6 +2595,12 @@ ALTER TABLE ONLY public.tombstones
 
 ALTER TABLE ONLY public.tombstones REPLICA IDENTITY USING INDEX tombstones_recv_seq_key;
 
+ALTER TABLE ONLY public.watched_memories
+    ADD CONSTRAINT watched_memories_pkey PRIMARY KEY (subscription, memory_id);
+
+ALTER TABLE ONLY public.watched_memories
+    ADD CONSTRAINT watched_memories_subscription_number_key UNIQUE (subscription, number);
+
 ALTER TABLE ONLY public.withdrawals
     ADD CONSTRAINT withdrawals_pkey PRIMARY KEY (memory_id, agent_id);
 
@@ -2617,6 +2634,8 @@ CREATE UNIQUE INDEX deliveries_intent ON public.deliveries USING btree (diff_id,
 CREATE INDEX deliveries_memory ON public.deliveries USING btree (memory_id);
 
 CREATE UNIQUE INDEX deliveries_number ON public.deliveries USING btree (recipient, number);
+
+CREATE INDEX deliveries_passed_over ON public.deliveries USING btree (recipient, number) WHERE passed_over;
 
 CREATE INDEX derived_memories_graph ON public.derived_memories USING btree (graph_id);
 
@@ -2945,7 +2964,7 @@ CREATE TRIGGER agents_noted AFTER INSERT OR DELETE OR UPDATE OF name, descriptio
 
 CREATE TRIGGER aggregates_deleted AFTER DELETE ON public.memories FOR EACH ROW WHEN ((old.kind = ANY (ARRAY['l1'::text, 'l2'::text, 'beacon'::text]))) EXECUTE FUNCTION public.aggregates_deleted();
 
-CREATE TRIGGER deliveries_append BEFORE UPDATE ON public.deliveries FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
+CREATE TRIGGER deliveries_append BEFORE UPDATE OF seq, diff_id, memory_id, project_id, recipient_kind, recipient, status, at, number ON public.deliveries FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER deliveries_keep BEFORE DELETE ON public.deliveries FOR EACH ROW EXECUTE FUNCTION public.refuse_delete_unless_purging();
 

@@ -14,7 +14,7 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge import derived_memories
 from storage.rows.memory import memories
-from storage.rows.mesh import feeds, horizons, subscriptions, withdrawals
+from storage.rows.mesh import feeds, horizons, subscriptions, watched, withdrawals
 from storage.rows.privacy import holds
 
 SQL = load("retention")
@@ -162,9 +162,10 @@ async def compact_deliveries(tx: Tx, before: datetime, limit: int) -> int:
     purged = await tx.fetch(SQL.compact_deliveries, before=before, limit=limit)
     await feeds.note_purged(tx, [tuple(row) for row in purged if row["number"] is not None])
     await subscriptions.drop_unused(tx, before - subscriptions.KEPT_UNUSED)
+    notices = await watched.purge(tx, before, limit - len(purged))
     # A mark is a flag on a diff: its memory was summarised with others.
     await tx.execute(SQL.delete_marks, limit=limit)
-    return len(purged)
+    return len(purged) + notices
 
 
 async def end_idle_a2a_tasks(tx: Tx, now: datetime, limit: int) -> int:

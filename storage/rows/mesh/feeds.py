@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from datetime import datetime
-from typing import NamedTuple, TypeAlias
+from datetime import UTC, datetime
+from typing import Final, NamedTuple, TypeAlias
 
 from storage.model import Handle, Memory, MemoryId, ProjectId, Viewer
 from storage.postgres.pool import Tx
@@ -13,6 +13,9 @@ from storage.postgres.queries import load
 from storage.rows.memory import memories
 
 SQL = load("feeds")
+
+ALWAYS: Final = datetime.max.replace(tzinfo=UTC, microsecond=0)
+"""As `again_if_before`, repeats a delivery in any case."""
 
 FeedId: TypeAlias = bytes
 """The id of an agent or of a subscription."""
@@ -33,6 +36,15 @@ class Head(NamedTuple):
 
     delivered: int  # the number of its newest delivery, also if that row was removed
     missed: int  # deliveries after the given number that were purged
+    has_passed_over: bool = False  # a reader has skipped some whose memories may return
+
+
+class Delivered(NamedTuple):
+    """A numbered delivery."""
+
+    number: int
+    memory: Memory | None  # None if the reader may not see it now
+    may_return: bool  # the reader may see it later, and nobody has noted that yet
 
 
 async def lock(tx: Tx, feeds: Collection[FeedId], agents: Collection[Handle]) -> set[FeedId]:
@@ -79,8 +91,8 @@ async def head(tx: Tx, feed: FeedId, after: int) -> Head | None:
 
 async def delivered(
     tx: Tx, feed: FeedId, viewer: Viewer, now: datetime, *, after: int, limit: int, room: int
-) -> list[tuple[int, Memory | None]]:
-    """The deliveries after number `after`; None for a memory that the viewer may not see now.
+) -> list[Delivered]:
+    """The deliveries after number `after`.
 
     At most `limit` rows; the page ends with the row that exceeds `room` bytes of content.
     """
@@ -93,8 +105,37 @@ async def delivered(
         **memories.viewer_arguments(viewer, now, False),
     )
     return [
-        (row["number"], memories.from_row(row) if row["id"] is not None else None) for row in rows
+        Delivered(row["number"], memories.from_row(row) if row["id"] else None, row["may_return"])
+        for row in rows
     ]
+
+
+async def pass_over(tx: Tx, feed: FeedId, numbers: Sequence[int]) -> None:
+    """Note that a reader has skipped deliveries, whose memories were hidden."""
+    await tx.execute(SQL.pass_over, feed=feed, numbers=list(numbers))
+
+
+async def returned(
+    tx: Tx, feed: FeedId, viewer: Viewer, now: datetime, limit: int
+) -> tuple[bool, list[MemoryId]]:
+    """Whether deliveries were skipped, and up to `limit` of their memories that have returned."""
+    reader = memories.viewer_arguments(viewer, now, False)
+    (row,) = await tx.fetch(SQL.returned, feed=feed, limit=limit, **reader)
+    has_passed_over, ids = row
+    return has_passed_over, ids
+
+
+async def repeat(
+    tx: Tx, feed: FeedId, agent: Handle, ids: Sequence[MemoryId], now: datetime
+) -> None:
+    """Deliver memories again that were skipped, unless the feed has had them since."""
+    live = await memories.lock_live(tx, ids)  # so that an erasure finds the new rows
+    if await lock(tx, [feed], [agent]):
+        taken = await tx.fetch(SQL.take_passed_over, feed=feed, ids=[row.id for row in live])
+        rows = [
+            NewDelivery(feed, None, one["memory_id"], one["project_id"], ALWAYS) for one in taken
+        ]
+        await append(tx, rows, now)
 
 
 async def note_purged(tx: Tx, purged: Sequence[tuple[FeedId, int, datetime]]) -> None:

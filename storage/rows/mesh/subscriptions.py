@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Collection
 from datetime import datetime, timedelta
 from typing import Final, NamedTuple
 
-from storage.model import AgentProfile, Hlc, MemoryId
+from storage.identity import clock
+from storage.model import EPOCH, AgentProfile, Hlc, MemoryId, Viewer, to_ms
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.mesh.feeds import FeedId
+from storage.users import UserId
 
 SQL = load("subscriptions")
 
 FIRST_POSITION: Final = 1
 """The position of a subscription before its first delivery."""
+WRITE_TIME: Final = timedelta(minutes=10)
+"""A write commits within this time after it has read the clock."""
+CLOCK_ERROR: Final = timedelta(seconds=5)
+"""How far a peer's clock may lag, so that a memory seems older than the subscription."""
 KEPT_UNUSED: Final = timedelta(days=365)
 """How long a subscription can still be resumed once all its deliveries are purged."""
 
@@ -25,25 +32,71 @@ class Coverage(NamedTuple):
     since: Hlc  # the oldest version that it asks peers for
     covered_until: datetime  # it has been offered all that this node stored earlier
 
+    @classmethod
+    def beginning(cls, start: datetime) -> Coverage:
+        """That of a new subscription for all from a time on."""
+        return cls(clock.from_millis(max(0, to_ms(start - CLOCK_ERROR))), start)
+
+    @property
+    def began(self) -> datetime:
+        """The time that was given to `beginning`."""
+        return EPOCH + timedelta(milliseconds=clock.millis(self.since)) + CLOCK_ERROR
+
+
+def rights_of(viewer: Viewer) -> bytes:
+    """A hash of what decides which memories of colleagues an agent may read."""
+    parts = (viewer.policy.value.encode(), viewer.project or b"", *sorted(viewer.group))
+    return hashlib.sha256(b" ".join(parts)).digest()[:16]
+
 
 async def begin(
-    tx: Tx, feed: FeedId, agent: AgentProfile, start: Coverage, *, expired_before: datetime
+    tx: Tx,
+    feed: FeedId,
+    agent: AgentProfile,
+    user_id: UserId | None,
+    start: Coverage,
+    now: datetime,
+    *,
+    expired_before: datetime,
 ) -> bool:
     """Let a subscription cover all from `start` on; False if it did already.
 
-    One that has rested since before `expired_before` leaves out the time until `start`.
+    One that has rested since before `expired_before` leaves out the time until `start`. The
+    erasure of `user_id` ends the subscription.
     """
     fields = {"id": feed, "since": start.since, "covered_until": start.covered_until}
     restarted = await tx.fetch(SQL.skip_gap, **fields, before=expired_before)
     begun = await tx.fetch(
-        SQL.begin, **fields, agent_id=agent.id, project_id=agent.project_id, user_id=agent.user_id
+        SQL.begin,
+        **fields,
+        agent_id=agent.id,
+        project_id=agent.project_id,
+        user_id=user_id,
+        now=now,
     )
     return bool(restarted or begun)
 
 
-async def resume(tx: Tx, feed: FeedId, agent: AgentProfile) -> Coverage | None:
+async def coverage(tx: Tx, feed: FeedId) -> Coverage | None:
     """The state of a subscription; None if it does not exist."""
-    row = await tx.fetchrow(SQL.resume, id=feed, project_id=agent.project_id)
+    row = await tx.fetchrow(SQL.coverage, id=feed)
+    return None if row is None else Coverage(*row)
+
+
+async def resume(
+    tx: Tx, feed: FeedId, viewer: Viewer, oldest: datetime, now: datetime
+) -> Coverage | None:
+    """`coverage` for a use. After a change of rights, it covers nothing since `oldest`."""
+    if (before := await coverage(tx, feed)) is None:
+        return None
+    row = await tx.fetchrow(
+        SQL.resume,
+        id=feed,
+        project_id=viewer.project,
+        rights=rights_of(viewer),
+        now=now,
+        again_from=max(before.began, oldest),
+    )
     return None if row is None else Coverage(*row)
 
 

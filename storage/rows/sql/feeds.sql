@@ -67,30 +67,52 @@ SELECT o.id, f.id FROM original o JOIN {feed_heads} f ON f.purged_at >= o.held_s
 SELECT DISTINCT recipient FROM deliveries WHERE memory_id = :memory_id AND recipient_kind = 'agent';
 
 -- name: head
--- The number of a feed's newest delivery, and how many of those after a number were purged.
+-- The number of a feed's newest delivery, how many of those after a number were purged, and whether any was skipped.
 SELECT f.delivered, greatest(0, f.purged_number - :after::bigint - (
            SELECT count(*) FROM deliveries d
-           WHERE d.recipient = f.id AND d.number > :after::bigint AND d.number <= f.purged_number)) AS missed
+           WHERE d.recipient = f.id AND d.number > :after::bigint AND d.number <= f.purged_number)) AS missed,
+       EXISTS (SELECT FROM deliveries d WHERE d.recipient = f.id AND d.passed_over) AS has_passed_over
 FROM {feed_heads} f WHERE f.id = :feed::bytea;
 
 -- name: delivered
 -- Deliveries of a feed after a number, with the memory where the agent may see it now. The page
 -- ends with the row whose content exceeds `room` bytes in total.
 WITH page AS MATERIALIZED (
-    SELECT number, memory_id FROM deliveries
+    SELECT number, memory_id, passed_over FROM deliveries
     WHERE recipient = :recipient AND number > :after
     ORDER BY number LIMIT :limit
-), sized AS MATERIALIZED (
-    SELECT p.number, p.memory_id, coalesce(sum(octet_length(coalesce(m.original, m.content))) OVER (
-               ORDER BY p.number ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS before
-    FROM page p LEFT JOIN memories m ON m.id = p.memory_id
-)
-SELECT s.number, m.* FROM sized s
-LEFT JOIN live_rows m ON m.id = s.memory_id
-     AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
-                        :all_users, :now, :with_superseded)
+), {sized_page}
+SELECT s.number, m.*, m.id IS NULL AND NOT s.passed_over
+       AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = s.memory_id AND t.memory_id <= s.memory_id)
+       AND NOT EXISTS (SELECT FROM memories o
+                       WHERE o.id = s.memory_id AND NOT user_visible(o.user_id, :user_id, :general, :all_users)) AS may_return
+FROM sized s LEFT JOIN live_rows m ON m.id = s.memory_id AND {is_readable}
 WHERE s.before <= :room
 ORDER BY s.number;
+
+-- name: pass_over
+-- Note that a reader has skipped deliveries.
+UPDATE deliveries SET passed_over = true WHERE recipient = :feed AND number = ANY (:numbers::bigint[]);
+
+-- name: returned
+-- Whether a feed has skipped deliveries, and some of their memories that the agent may see again.
+SELECT EXISTS (SELECT FROM deliveries WHERE recipient = :feed AND passed_over), ARRAY(
+    SELECT d.memory_id::bytea FROM deliveries d
+    WHERE d.recipient = :feed AND d.passed_over
+      AND EXISTS (SELECT FROM live_rows m WHERE m.id = d.memory_id AND {is_readable} OFFSET 0)
+    ORDER BY d.number LIMIT :limit);
+
+-- name: take_passed_over
+-- End the notes of skipped deliveries of these memories; returns those that the feed has not had since.
+WITH taken AS (
+    UPDATE deliveries SET passed_over = false WHERE recipient = :feed AND passed_over AND memory_id = ANY (:ids::bytea[])
+    RETURNING memory_id, project_id, number
+), newest AS (
+    SELECT DISTINCT ON (memory_id) * FROM taken ORDER BY memory_id, number DESC
+)
+SELECT memory_id, project_id FROM newest n
+WHERE NOT EXISTS (SELECT FROM deliveries d WHERE d.memory_id = n.memory_id AND d.recipient = :feed AND d.number > n.number)
+ORDER BY number;
 
 -- name: note_purged_of_agents
 -- Record the newest purged delivery of each agent. The counters are locked in the order of `lock`.

@@ -9,15 +9,23 @@ RETURNING id;
 
 -- name: begin
 -- Insert a subscription, or move its start back; no row if it began early enough.
-INSERT INTO subscriptions AS s (id, agent_id, project_id, user_id, since, covered_until)
-VALUES (:id, :agent_id, :project_id, :user_id, :since, :covered_until)
-ON CONFLICT (id) DO UPDATE SET since = excluded.since, covered_until = least(s.covered_until, excluded.covered_until)
+INSERT INTO subscriptions AS s (id, agent_id, project_id, user_id, since, covered_until, used_at)
+VALUES (:id, :agent_id, :project_id, :user_id, :since, :covered_until, :now)
+ON CONFLICT (id) DO UPDATE SET used_at = :now, since = excluded.since,
+    covered_until = least(s.covered_until, excluded.covered_until)
     WHERE excluded.since < s.since
 RETURNING id;
 
 -- name: resume
--- The state of a subscription, which follows its agent into another project.
-UPDATE subscriptions SET project_id = :project_id WHERE id = :id RETURNING since, covered_until;
+-- The state of a subscription, which follows its agent into another project. With other rights, the agent may read
+-- memories that it was not offered, so those since `again_from` count as new.
+UPDATE subscriptions SET project_id = :project_id, rights = :rights, used_at = :now,
+    covered_until = CASE WHEN rights <> :rights THEN least(covered_until, :again_from) ELSE covered_until END
+WHERE id = :id RETURNING since, covered_until;
+
+-- name: coverage
+-- The state of a subscription.
+SELECT since, covered_until FROM subscriptions WHERE id = :id;
 
 -- name: cover
 -- Advance `covered_until`. A locked row waits for the next time, so that no deadlock is possible.
@@ -38,7 +46,7 @@ ORDER BY m.updated_at, m.hlc;
 -- name: drop_unused
 -- Delete the subscriptions that nobody has resumed for a long time, and those of agents that are gone.
 DELETE FROM subscriptions s
-WHERE s.covered_until < :before OR NOT EXISTS (SELECT FROM agents a WHERE a.agent_id = s.agent_id);
+WHERE greatest(s.covered_until, s.used_at) < :before OR NOT EXISTS (SELECT FROM agents a WHERE a.agent_id = s.agent_id);
 
 -- name: plan
 -- Erasure: the subscriptions of a scope.
@@ -55,5 +63,7 @@ WITH gone AS (
     DELETE FROM subscriptions WHERE id IN (SELECT decode(r, 'hex') FROM unnest(:rids::text[]) AS r) RETURNING id
 ), delivered AS (
     DELETE FROM deliveries d USING gone WHERE d.recipient = gone.id AND d.recipient_kind = 'agent'
+), told AS (
+    DELETE FROM watched_memories w USING gone WHERE w.subscription = gone.id
 )
 SELECT id FROM gone;

@@ -3,6 +3,7 @@
 A colleague's successor only marks a memory, since nobody else can sign a version of it. A successor
 by the same agent also makes the home withdraw it: peers may never get that successor, because it is
 private or outside their interests, and releases before 0.4 ignore what it names.
+In both cases, the home withdraws what it has derived from the memory, which no peer could tell.
 
 All functions run in the caller's transaction, which locks derived data before any memory.
 """
@@ -10,7 +11,7 @@ All functions run in the caller's transaction, which locks derived data before a
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 
@@ -74,8 +75,14 @@ async def apply(
     others = {
         each.id: due
         for each in found
-        if (due := due_mark(context, each)) and not (due.is_own or each.present.is_own)
+        if each.id in rows
+        and (due := due_mark(context, each))
+        and not (due.is_own or each.present.is_own)
     }
+    for memory_id, mark in others.items():
+        row = rows[memory_id]
+        if context.derivations.follows(row.agent_id) and await _is_writable(tx, context, row):
+            await _pass_on(tx, context, row, mark, actor)
     await corrections.mark(tx, others)
     current = [memory_id for memory_id, mark in others.items() if mark.successor is None]
     await context.deliveries.offer(tx, current, context.embedder.model_id)
@@ -98,10 +105,30 @@ async def resume(
     tx: Tx, context: WriteContext, old: Memory, actor: str, mark: Mark = CURRENT
 ) -> None:
     """Undo `end` for a locked row, which a colleague's `mark` may still supersede."""
-    derived = await _derived(tx, context, [old])
-    marks = {row.id: CURRENT for row in derived} | {old.id: mark}
+    await _pass_on(tx, context, old, mark, actor)
+    await _renew(tx, context, {old.id: mark}, actor)
+
+
+async def _pass_on(tx: Tx, context: WriteContext, row: Memory, mark: Mark, actor: str) -> None:
+    """End or resume what was derived from a locked row, which is about to get this mark."""
+    derived = await _derived(tx, context, [row])
+    if mark.successor is None:
+        await context.derivations.resumed(tx, [row, *derived])
+        ended = {each.id: CURRENT for each in derived if each.superseded_by is not None}
+        await _renew(tx, context, ended, actor)
+        return
+    assert mark.since is not None
+    await context.derivations.ended(tx, [row, *derived], mark.since, actor)
+    if derived:
+        successors = {each.id: mark.successor for each in derived}
+        await supersede_rows(tx, context.node, derived, successors, actor=actor, at=mark.since)
+
+
+async def _renew(tx: Tx, context: WriteContext, marks: Mapping[MemoryId, Mark], actor: str) -> None:
+    """Give withdrawn rows these marks, and peers a new version."""
+    if not marks:
+        return
     await corrections.mark(tx, marks)
-    await context.derivations.resumed(tx, [old, *derived])
     now = context.now()
     changed = {"changed": ["superseded_by"]}
     for row in await memories.by_ids(tx, [*marks]):
@@ -120,7 +147,9 @@ async def _derived(tx: Tx, context: WriteContext, rows: Sequence[Memory]) -> lis
     made = {*await context.derivations.descendants(tx, rows)} - {row.id for row in rows}
     if not made:
         return []
-    states = {None if row.corrected else row.superseded_by for row in rows}
+    states = {row.superseded_by for row in rows}
+    if any(row.corrected for row in rows):  # before 0.8, a colleague's correction left them current
+        states.add(None)
     return [row for row in await memories.lock_live(tx, [*made]) if row.superseded_by in states]
 
 

@@ -311,6 +311,7 @@ async def _admit(
         old: Sequence[Predecessor] | MnemeshError = ()
         if draft.draft.replaces:
             await context.derivations.lock(tx, memory.agent_id, memory.user_id)
+            await context.derivations.lock_owners(tx, draft.draft.replaces)  # perhaps colleagues
             old = await lock_replaced(tx, context, memory, draft.draft, taken)
         if isinstance(old, MnemeshError):
             outcomes[position] = old

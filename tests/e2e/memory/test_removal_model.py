@@ -32,8 +32,6 @@ from tests.support.seeds import each_seed
 
 pytestmark = pytest.mark.slow
 
-HAS_NOTICES = False
-"""Whether the fourth invariant is checked, which needs `watch(removals=True)`."""
 STEPS = 60
 RESUMING_SHARE = 0.25
 """The share of steps after which a consumer that comes and goes reads its watch."""
@@ -115,10 +113,8 @@ class History:
             assert_none(watch.removed_news())
 
     def watch_newest_user(self) -> None:
-        following = [Watch, Mirror] if HAS_NOTICES else [Watch]
-        resuming = [Watch, Mirror, HttpMirror] if HAS_NOTICES else [Watch]
-        self.following = self.open(self.watches("following", following))
-        self.resuming = self.watches("resuming", resuming)
+        self.following = self.open(self.watches("following", [Watch, Mirror]))
+        self.resuming = self.watches("resuming", [Watch, Mirror, HttpMirror])
         self.idle += self.open(self.watches("idle", [Watch]))
 
     def watches(self, habit: str, kinds: list[type[Watch]]) -> list[Watch]:

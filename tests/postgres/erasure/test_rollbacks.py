@@ -39,7 +39,8 @@ LOGGED = {
     "memories": "purged",
     "memories.content": "edited",
     "memories.project_id": "shared",
-    "memories.deleted_at": "deleted recovered",
+    "memories.deleted_at": "hidden deleted recovered",
+    "memories.deleted_cause": "hidden",
     "memories.restricted_at": "restricted",
     "memories.user_id": "given",
     "memories.visibility": "visibility",
@@ -64,7 +65,7 @@ OTHER_COLUMNS = {
     "agents": "agent_id name description delivered purged_number purged_at",
     "issued_tokens": """token_id role scope_id label created_at expires_at user_id first_used_at
         last_used_at secret_digest""",
-    "memories": """id kind agent_id scope_label normalized_content content_hash
+    "memories": """put_hlc id kind agent_id scope_label normalized_content content_hash
         hash_version type tags who importance pinned source_type source_id idempotency_key
         seen_count superseded_by expires_at announced_at created_at updated_at updated_by
         origin_node agent_epoch project_epoch hlc indexed_chars first_hlc request_digest original

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from storage.model import Memory
 from storage.postgres.pool import Tx
+from storage.rows.deletion import tombstones
 from storage.rows.knowledge import derived_memories, entity_links, hints, proposals
 from storage.rows.memory import memories
 from storage.text.compare.evidence import TextEdit
@@ -49,7 +50,8 @@ async def end_unsupported(
     ]
     await entity_links.archive(tx, [one.id for one in ended if one.is_link], now, actor, REASON)
     ids = [one.id for one in ended if not one.is_link]
-    return await memories.lock_live(tx, [*ids, *await derived_memories.derived_from(tx, ids)])
+    ids += await derived_memories.derived_from(tx, ids)
+    return await memories.by_ids(tx, [*{*ids} - await tombstones.existing(tx, ids)], lock=True)
 
 
 def _texts(payload: Mapping[str, Any], fields: tuple[str, ...]) -> str:

@@ -47,7 +47,7 @@ class Derivations(Protocol):
     async def unsupported(
         self, tx: Tx, old: Memory, new: Memory, keep: Collection[bytes]
     ) -> list[Memory]:
-        """End what a new text no longer supports; returns the locked memories among that.
+        """End what a new text no longer supports; returns the memories among that, locked.
 
         `keep` has the ids of the data that came with the new text.
         """

@@ -192,7 +192,9 @@ async def _commit(
                 continue
             if old.content != new.content:
                 rows = await context.derivations.unsupported(tx, old, new, keep)
-                await hide_rows(tx, context.node, rows, Cause.EDIT, actor=actor, reason=EDITED)
+                await memories.set_cause(tx, [row.id for row in rows if row.deleted_at], Cause.EDIT)
+                live = [row for row in rows if row.deleted_at is None]
+                await hide_rows(tx, context.node, live, Cause.EDIT, actor=actor, reason=EDITED)
             await _pass_on(tx, context, old, new, actor)
         return changed
 

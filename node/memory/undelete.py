@@ -7,10 +7,12 @@ from typing import Final
 
 from node.memory.context import WriteContext
 from node.memory.writing.versions import revise
+from storage.memory_changes import Cause
 from storage.model import Memory
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.memory import history, memories
+from storage.rows.privacy import restrictions
 
 SOURCE_RECOVERED: Final = "Its source was recovered"
 
@@ -41,10 +43,16 @@ async def undelete_derived(tx: Tx, context: WriteContext, source: Memory, *, act
     """`undelete_row` for what was deleted with a recovered memory, whose derived data is locked.
 
     Works level by level, since a summary can return only after the claims that it was made of.
+    Restricted ones will return when their restriction is lifted.
     """
     sources = [source]
     while ids := await context.derivations.returning_with(tx, sources):
         sources = []
-        for row in await memories.by_ids(tx, ids, lock=True):
+        rows = await memories.by_ids(tx, ids, lock=True)
+        restricted = await restrictions.among(tx, ids)
+        await memories.set_cause(tx, [*restricted], Cause.RESTRICTION)
+        for row in rows:
+            if row.id in restricted:
+                continue
             if await undelete_row(tx, context, row, actor=actor, reason=SOURCE_RECOVERED):
                 sources.append(row)

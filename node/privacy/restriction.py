@@ -12,7 +12,7 @@ import msgspec
 
 from node.memory.context import WriteContext
 from node.memory.soft_delete import hide_rows
-from node.memory.undelete import undelete_row
+from node.memory.undelete import undelete_derived, undelete_row
 from storage.errors import NotFound
 from storage.memory_changes import Cause
 from storage.model import MemoryId, NodeId, id_text
@@ -65,15 +65,20 @@ async def lift(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) ->
     """
     derived = await context.db.read(derived_memories.released_with, ids)
     restored = []
-    for memory_id in sorted({*ids, *derived}):
+    # Of two values of a key, the one that was hidden later is the newer, and only one can return.
+    for memory_id in await context.db.read(restrictions.last_hidden_first, [*{*ids, *derived}]):
         if await context.publisher.commit(_lift, context, memory_id, actor):
             restored.append(memory_id)
-    return restored
+    return sorted(restored)
 
 
 async def _lift(tx: Tx, context: WriteContext, memory_id: MemoryId, actor: str) -> bool:
     """Lift one restriction; False if the memory stays deleted."""
+    await context.derivations.lock_owners(tx, [memory_id])
     if not await restrictions.lift(tx, memory_id):
         return False
     (row,) = await memories.by_ids(tx, [memory_id], lock=True)
-    return await undelete_row(tx, context, row, actor=actor, reason=REASON)
+    if not await undelete_row(tx, context, row, actor=actor, reason=REASON):
+        return False
+    await undelete_derived(tx, context, row, actor=actor)
+    return True

@@ -15,7 +15,7 @@ import msgspec
 import trio
 
 from node.memory.context import WriteContext
-from node.memory.forget import forget_matching
+from node.memory.forget import checked_filters, forget_matching
 from node.memory.writing.drafts import MAX_LABEL, Draft
 from node.memory.writing.late_writes import marks_of
 from node.memory.writing.remember import MAX_BATCH, Turn, remember, turn_drafts
@@ -36,7 +36,7 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows, removal_marks, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
-from storage.rows.memory import sessions
+from storage.rows.memory import memory_lists, sessions
 from storage.rows.memory.sessions import Activity, LoggedContext, Session, SessionKey
 
 SUMMARISED_TURNS: Final = 1_000
@@ -367,10 +367,21 @@ class Sessions:
             session = await self.get(key)
             filters = Filters(sequence=key.key)
             count = await forget_matching(self._context, agent, filters, actor=actor)
-            await self._context.db.transact(
-                sessions.delete, self._context.node.removal(), [session.id]
-            )
+            await self._context.db.transact(self._delete, agent, session, filters)
         return count
+
+    async def _delete(self, tx: Tx, agent: AgentProfile, session: Session, its: Filters) -> None:
+        """Delete a session's row, unless restricted turns are left, which may return to it."""
+        if not await memory_lists.matching(
+            tx,
+            agent.id,
+            checked_filters(agent, its),
+            1,
+            deleted=True,
+            restricted=True,
+            users=agent.users,
+        ):
+            await sessions.delete(tx, self._context.node.removal(), [session.id])
 
     def record(self, context: LoggedContext) -> None:
         """Queue the record of a context, so that the prompt does not wait for a commit."""

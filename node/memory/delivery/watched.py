@@ -23,6 +23,7 @@ from itertools import chain, islice
 from typing import Final
 
 import trio
+from msgspec import structs
 
 from gossip.cores.affinity import quantise_stored
 from node.index.context import IndexContext
@@ -121,6 +122,8 @@ class WatchedMemories:
 
     def _passes(self, memory: Memory) -> bool:
         resident = Resident.of(memory, self._context.node.node_id)
+        # A resident counts as archived if it is an item that searches skip, but lists show those.
+        resident = structs.replace(resident, visibility=memory.visibility)
         is_readable = self._listener.may_read(resident, to_ms(self._context.now()))
         return is_readable and passes(resident, self._listener.filters)
 

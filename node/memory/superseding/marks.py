@@ -22,7 +22,7 @@ from node.memory.writing.versions import revise
 from storage.errors import NotHome, ScopeErased
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
-from storage.rows.deletion import user_scopes
+from storage.rows.deletion import tombstones, user_scopes
 from storage.rows.deletion.user_scopes import UserRestricted
 from storage.rows.memory import corrections, history, memories
 from storage.rows.memory.corrections import CURRENT, Mark, Verdict
@@ -113,7 +113,8 @@ async def _pass_on(tx: Tx, context: WriteContext, row: Memory, mark: Mark, actor
     """End or resume what was derived from a locked row, which is about to get this mark."""
     derived = await _derived(tx, context, [row])
     if mark.successor is None:
-        await context.derivations.resumed(tx, [row, *derived])
+        live = [each for each in derived if each.deleted_at is None]
+        await context.derivations.resumed(tx, [row, *live])
         ended = {each.id: CURRENT for each in derived if each.superseded_by is not None}
         await _renew(tx, context, ended, actor)
         return
@@ -143,14 +144,18 @@ async def store_version(tx: Tx, context: WriteContext, old: Memory, new: Memory)
 
 
 async def _derived(tx: Tx, context: WriteContext, rows: Sequence[Memory]) -> list[Memory]:
-    """Lock the memories derived from an agent's rows, except those that ended separately."""
+    """Lock the memories derived from an agent's rows, except those that their agent has ended.
+
+    Hidden ones follow too, so that they are as current as their source when they return.
+    """
     made = {*await context.derivations.descendants(tx, rows)} - {row.id for row in rows}
     if not made:
         return []
     states = {row.superseded_by for row in rows}
     if any(row.corrected for row in rows):  # before 0.8, a colleague's correction left them current
         states.add(None)
-    return [row for row in await memories.lock_live(tx, [*made]) if row.superseded_by in states]
+    found = await memories.by_ids(tx, [*made - await tombstones.existing(tx, [*made])], lock=True)
+    return [row for row in found if row.corrected or row.superseded_by in states]
 
 
 async def _is_writable(tx: Tx, context: IndexContext, row: Memory) -> bool:

@@ -33,6 +33,7 @@ async def revise(
     epochs = await node.scopes.epochs_for_write(tx, old.agent_id, old.project_id)
     is_announced = (
         vector is not None
+        and new.deleted_at is None
         and new.visibility is Visibility.GLOBAL
         and (new.superseded_by is None or new.corrected)
         and new.project_id in context.access.current.projects
@@ -71,7 +72,8 @@ async def revise(
     elif old.is_shared:
         await revision.withdraw(tx, node, [new])
     announced = context.deliveries.announced(new, vector, diff, has_new_text=has_new_text)
-    await context.deliveries.deliver(tx, [announced] if announced else [])
+    if announced is not None and new.deleted_at is None:
+        await context.deliveries.deliver(tx, [announced])
     return new
 
 

@@ -17,7 +17,7 @@ from node.sessions.store import summary_source
 from node.workers.policy.rules import Policy
 from storage.errors import NotHome, ScopeErased
 from storage.memory_changes import Cause
-from storage.model import AgentId, Memory, MemoryId, ProjectId
+from storage.model import ID_BYTES, AgentId, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import user_scopes
 from storage.rows.deletion.user_scopes import UserRestricted
@@ -28,6 +28,7 @@ from storage.rows.memory.sessions import SUMMARY
 from storage.rows.search import cluster_rows
 
 SLICE_ROWS: Final = 32
+LAST_ID: Final = b"\xff" * ID_BYTES
 REASON: Final = "the retention rules keep it now"
 
 
@@ -45,21 +46,24 @@ class Recovery:
 async def recover(
     context: WriteContext, policy: Policy, since: datetime | None, *, actor: str
 ) -> Recovery:
-    """Recover what was deleted since a time, and is not due any more. Can be repeated."""
+    """Recover what was deleted since a time, and is not due any more. Can be repeated.
+
+    The latest deletion comes first, so of two values of a key the newer one returns.
+    """
     now = context.now()
     window_start = now - timedelta(milliseconds=context.settings.soft_deleted_ttl_ms)
     start = max(since or window_start, window_start)
     done = Recovery()
     for summaries in (False, True):  # a summary returns only after all of its turns
-        after = (start, b"")
+        before = (now, LAST_ID)
         while page := await context.db.read(
-            cohorts.deleted_by_rules, after, now, SLICE_ROWS, summaries=summaries
+            cohorts.deleted_by_rules, before, start, SLICE_ROWS, summaries=summaries
         ):
             kept = [each.id for each in page if not _is_due(policy, each, now)]
             done.still_due += len(page) - len(kept)
             if kept:
                 await _recover_slice(context, policy, kept, actor, done)
-            after = (page[-1].deleted_at, page[-1].id)
+            before = (page[-1].deleted_at, page[-1].id)
     return done
 
 

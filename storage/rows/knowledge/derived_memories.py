@@ -50,7 +50,7 @@ class DerivedFact(msgspec.Struct, frozen=True):
 
 
 async def facts_of(tx: Tx, memory_id: MemoryId) -> list[DerivedFact]:
-    """The live facts derived directly from a memory."""
+    """The facts derived directly from a memory that are live, or will return without it."""
     return [DerivedFact(**dict(row)) for row in await tx.fetch(SQL.facts_of, id=memory_id)]
 
 

@@ -130,20 +130,20 @@ async def lock_summaries(tx: Tx, turn_ids: Sequence[MemoryId]) -> list[Memory]:
 
 async def deleted_by_rules(
     tx: Tx,
-    after: tuple[datetime, MemoryId],
-    until: datetime,
+    before: tuple[datetime, MemoryId],
+    since: datetime,
     limit: int,
     *,
     summaries: bool,
 ) -> list[DeletedMemory]:
-    """What rules have deleted, in that order: either summaries of sessions, or other memories."""
+    """What rules have deleted, the latest first: either summaries of sessions, or the others."""
     await tx.execute(memories.SQL.plan_by_index)
-    deleted_at, memory_id = after
+    deleted_at, memory_id = before
     rows = await tx.fetch(
         SQL.deleted_by_rules,
         deleted_at=deleted_at,
         id=memory_id,
-        until=until,
+        since=since,
         summaries=summaries,
         limit=limit,
     )

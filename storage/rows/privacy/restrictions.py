@@ -48,6 +48,11 @@ async def among(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
     return {row["id"] for row in await tx.fetch(SQL.among, ids=list(ids))}
 
 
+async def last_hidden_first(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
+    """Those of `ids` that are restricted, in the reverse order of their soft deletion."""
+    return [row["id"] for row in await tx.fetch(SQL.last_hidden_first, ids=list(ids))]
+
+
 async def page(
     tx: Tx, *, agent: AgentId | None = None, after: MemoryId = b"", limit: int
 ) -> list[RestrictedMemory]:

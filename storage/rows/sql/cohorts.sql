@@ -56,7 +56,7 @@ WHERE (m.agent_id, m.project_id) IS NOT DISTINCT FROM (t.agent_id, t.project_id)
   AND m.source_type = 'session-summary' AND m.deleted_at IS NULL AND NOT m.pinned AND NOT {is_exempt};
 
 -- name: deleted_by_rules
--- A page of the memories that rules have deleted. The deletion has
+-- A page of the memories that rules have deleted, the latest first. The deletion has
 -- overwritten `updated_at`, so the history tells when an item was last changed.
 SELECT m.id, m.deleted_at, m.agent_id, m.project_id, m.type, m.source_type, m.source_id, m.tags, m.pinned,
        is_chat_item(m.source_type, m.scope_label),
@@ -65,10 +65,10 @@ FROM memories m, LATERAL (
     SELECT max(created_at) FILTER (WHERE event IN ('updated', 'recovered')) AS changed_at
     FROM memory_history WHERE memory_id = m.id
 ) events
-WHERE m.deleted_at IS NOT NULL AND (m.deleted_at, m.id) > (:deleted_at::timestamptz, :id::bytea) AND m.deleted_cause = 'rule'
-  AND m.deleted_at <= :until AND (m.source_type IS NOT DISTINCT FROM 'session-summary') = :summaries::boolean
+WHERE m.deleted_at IS NOT NULL AND (m.deleted_at, m.id) < (:deleted_at::timestamptz, :id::bytea) AND m.deleted_cause = 'rule'
+  AND m.deleted_at >= :since AND (m.source_type IS NOT DISTINCT FROM 'session-summary') = :summaries::boolean
   AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id)
-ORDER BY m.deleted_at, m.id LIMIT :limit;
+ORDER BY m.deleted_at DESC, m.id DESC LIMIT :limit;
 
 -- name: with_deleted_sources
 -- Those of the memories that are derived from a deleted one, or summarise a turn that a rule has deleted.

@@ -19,7 +19,7 @@ SELECT memory_id FROM found ORDER BY memory_id;
 -- Soft-deleted memories derived directly from the given ones, that went with a source.
 -- All their sources must be live and not edited since, and a summary must not have a successor.
 SELECT DISTINCT m.id FROM derived_memories d
-JOIN memories m ON m.id = d.memory_id AND m.deleted_cause = 'source' AND m.restricted_at IS NULL
+JOIN memories m ON m.id = d.memory_id AND m.deleted_cause = 'source'
 CROSS JOIN LATERAL (SELECT h.id FROM memory_history h WHERE h.memory_id = m.id AND h.event = 'deleted'
                     ORDER BY h.id DESC LIMIT 1) deletion
 WHERE d.source_id = ANY (:ids::bytea[])
@@ -43,10 +43,11 @@ SELECT DISTINCT d.source_id FROM derived_memories d JOIN memories s ON s.id = d.
 WHERE d.memory_id = ANY (:derived::bytea[]) AND d.source_id <> ALL (:ids::bytea[]);
 
 -- name: facts_of
--- The live claims, assertions and links derived directly from a memory, with their entities' names.
+-- The claims, assertions and links derived directly from a memory that are live or will return without it, with their
+-- entities' names.
 SELECT m.id::bytea, false AS is_link, m.content AS value, coalesce(e.name, '') AS names,
        m.type = 'summary' AS is_summary
-FROM derived_memories d JOIN memories m ON m.id = d.memory_id AND m.deleted_at IS NULL
+FROM derived_memories d JOIN memories m ON m.id = d.memory_id AND (m.deleted_at IS NULL OR m.deleted_cause IN ('restriction', 'rule'))
 LEFT JOIN entity_attributes c ON c.id = m.id LEFT JOIN entity_aspects p ON p.id = c.aspect_id
 LEFT JOIN epistemic_assertions a ON a.id = m.id
 LEFT JOIN entities e ON e.id = coalesce(p.entity_id, a.entity_id)

@@ -18,6 +18,10 @@ UPDATE memories SET deleted_cause = 'source' WHERE id = ANY (:ids::bytea[]) AND 
 -- Those of the given memories that are restricted.
 SELECT id FROM memories WHERE id = ANY (:ids::bytea[]) AND restricted_at IS NOT NULL;
 
+-- name: last_hidden_first
+-- The same, the one that was soft-deleted last first.
+SELECT id FROM memories WHERE id = ANY (:ids::bytea[]) AND restricted_at IS NOT NULL ORDER BY deleted_at DESC, id;
+
 -- name: page
 -- Restricted memories after an id, of one agent or of all.
 SELECT id, agent_id, project_id, restricted_at FROM memories

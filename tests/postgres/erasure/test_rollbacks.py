@@ -80,7 +80,7 @@ OTHER_TABLES = {
         entity_dependency_history epistemic_assertions graphs memory_accesses
         memory_entity_mentions memory_history model_usage ontology_contradictions
         ontology_proposals recall_log session_contexts session_memories
-        subscriptions task_meta""",
+        subscriptions task_meta watched_memories""",
     "computed again": """changed_topics clusters deleted_memories embeddings entity_communities
         entity_comparisons followers generations memory_hints memory_jobs node_lease providers
         reembeddings schema_migrations""",

@@ -76,7 +76,9 @@ async def soft_delete(
     `forget` does, and NotHome for a memory of an agent on another node.
     """
     _check_count(ids)
-    return await _soft_delete_ids(context, agent, sorted(set(ids)), actor, reason)
+    asked = set(ids)
+    deleted = await _soft_delete_ids(context, agent, sorted(asked), actor, reason)
+    return [each for each in deleted if each in asked]
 
 
 async def recover(
@@ -110,9 +112,15 @@ async def soft_delete_matching(
     Expired, archived and superseded ones match too, and so do deleted ones that could return
     unasked. Commits up to 500 at a time until none matches. Raises InvalidInput without a filter.
     """
+    done: set[MemoryId] = set()  # what goes with its source here keeps that cause
 
     async def delete(ids: Sequence[MemoryId]) -> int:
-        return len(await _soft_delete_ids(context, agent, ids, actor, reason, skip_missing=True))
+        asked = {*ids} - done
+        if not asked:
+            return 0
+        deleted = await _soft_delete_ids(context, agent, [*asked], actor, reason, skip_missing=True)
+        done.update(deleted)
+        return len(asked.intersection(deleted))
 
     return await _for_matching(context, agent, filters, delete, check, deleted=False)
 
@@ -187,7 +195,6 @@ async def _for_matching(
 ) -> int:
     """Call `delete` on pages of matches until a full scan deletes nothing; returns the total."""
     filters = checked_filters(agent, filters)
-    began = context.now()  # what goes with its source from now on keeps that cause
     total = 0
     before = -1
     while total > before:
@@ -200,7 +207,7 @@ async def _for_matching(
             MAX_IDS,
             after=after,
             deleted=deleted,
-            returning_before=began,
+            returning=True,
             users=agent.users,
         ):
             check()  # raises when the caller lost its access
@@ -276,7 +283,7 @@ async def _soft_delete_ids(
     *,
     skip_missing: bool = False,
 ) -> list[MemoryId]:
-    """Soft-delete in one transaction."""
+    """Soft-delete in one transaction; returns the ids that were live, derived ones included."""
 
     async def work(tx: Tx) -> list[MemoryId]:
         await _lock_derived(tx, context, agent)
@@ -293,9 +300,7 @@ async def _soft_delete_ids(
             tx, context.node, context.derivations, live, Cause.CALLER, actor=actor, reason=reason
         )
 
-    deleted = await context.publisher.commit(work)
-    asked = set(ids)
-    return [one for one in deleted if one in asked]
+    return await context.publisher.commit(work)
 
 
 async def missing(

@@ -100,8 +100,9 @@ def _outlasts_its_turns(policy: Policy, row: Memory) -> bool:
 
 
 async def _lock_recoverable(tx: Tx, context: WriteContext, ids: Sequence[MemoryId]) -> list[Memory]:
-    """The rows that are still deleted by a rule, and that nothing forbids changing."""
-    rows = await memories.by_ids(tx, ids, lock=True)
+    """The rows that are still deleted by a rule, and that nothing forbids changing, in order."""
+    locked = {row.id: row for row in await memories.by_ids(tx, ids, lock=True)}
+    rows = [locked[each] for each in ids if each in locked]
     by_rules = await memories.hidden_by(tx, ids, Cause.RULE)
     exempt = await cohorts.exempt_among(tx, ids)
     owners = {(row.agent_id, row.project_id, row.user_id) for row in rows}

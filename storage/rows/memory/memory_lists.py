@@ -169,20 +169,20 @@ async def matching(
     *,
     after: MemoryId = b"",
     deleted: bool,
-    returning_before: datetime | None = None,
+    returning: bool = False,
     restricted: bool = False,
     users: UserView = GENERAL,
 ) -> list[MemoryId]:
     """Ids of an agent's memories that match the filters, after `after`, in id order.
 
     Expired, archived and superseded ones too, and `deleted` or `restricted` ones if asked for.
-    `returning_before` adds those that went before then with a rule or a source, and could return.
+    `returning` adds those that a rule or a source has taken along, and that could return.
     Only those that `users` owns.
     """
     await tx.execute(memories.SQL.plan_for_values)
     rows = await tx.fetch(
         SQL.matching,
-        returning_before=returning_before,
+        with_returning=returning,
         agent_id=agent_id,
         after=after,
         with_deleted=deleted,

@@ -91,7 +91,7 @@ SELECT m.id FROM memories m
 WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.id::bytea > :after::bytea
   AND user_visible(m.user_id, :user_id::text, :user_id::text IS NULL AND :general::boolean, :all_users)
   AND (:with_deleted::boolean OR m.deleted_at IS NULL
-       OR (m.deleted_at < :returning_before::timestamptz AND m.deleted_cause IN ('rule', 'source')))
+       OR (:with_returning::boolean AND m.deleted_cause IN ('rule', 'source')))
   AND (:with_restricted::boolean OR m.restricted_at IS NULL)
   AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id)
   AND {filters}

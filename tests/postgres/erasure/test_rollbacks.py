@@ -61,6 +61,8 @@ LOGGED = {
     "withdrawals": "withdrawal",
 }
 """The tables and columns that protect something, and the kinds of step that repeat them."""
+EARLIER_STEPS = {"deleted"}
+"""Only earlier releases have logged these."""
 OTHER_COLUMNS = {
     "agents": "agent_id name description delivered purged_number purged_at",
     "issued_tokens": """token_id role scope_id label created_at expires_at user_id first_used_at
@@ -150,7 +152,7 @@ def test_every_step_that_is_logged_can_be_repeated() -> None:
         x for name in ("storage", "erasure", "gossip", "node") for x in (root / name).rglob("*.py")
     )
     logged = {kind for file in files for kind in re.findall(call, file.read_text("utf-8"))}
-    assert logged | {"recovered"} == {*STEPS}
+    assert logged | {"recovered"} == {*STEPS} - EARLIER_STEPS
 
 
 async def test_a_failover_repeats_every_kind_of_step(site: Site) -> None:
@@ -158,7 +160,9 @@ async def test_a_failover_repeats_every_kind_of_step(site: Site) -> None:
         await (history := RollbackHistory(site, stack)).run(EVERY_KIND)
     assert len(history.erasures) == 3
     with open_deletion_log(site.workspace().ledger) as log:
-        assert {kind for _, steps in log.after(0, 10_000) for kind, _ in steps} == {*STEPS}
+        assert {kind for _, steps in log.after(0, 10_000) for kind, _ in steps} == (
+            {*STEPS} - EARLIER_STEPS
+        )
 
 
 @pytest.mark.parametrize("way", ["copy", "dump"])

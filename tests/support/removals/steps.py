@@ -28,7 +28,7 @@ from tests.support.removals.expected import (
     Kind,
 )
 from tests.support.removals.team import PROJECT, Team
-from tests.support.removals.writes import NAMESPACES, SHORT_LIVES_S, Writer
+from tests.support.removals.writes import CLAIMED, NAMESPACES, SHORT_LIVES_S, Writer
 
 MAX_CURRENT = 40
 """No more is written beyond this, so that one recall of 50 hits can return every memory."""
@@ -194,6 +194,7 @@ class Steps:
     def edit_text(self) -> None:
         entry = self.pick(self.current(), [Kind.NOTE, Kind.TURN, Kind.SUMMARY])
         keeps_claims = bool(self.expected.having(source=entry)) and self.chance(0.4)
+        keeps_claims &= CLAIMED in entry.text  # not so if a claim was recovered after an edit
         text = self.writer.supporting_text() if keeps_claims else self.writer.text()
         self.say(entry.author, "edits", entry, "to", repr(text))
         self.owner(entry).modify(entry.id, content=text)

@@ -6,7 +6,7 @@ After the commit, `node.publisher` hands the value to everything that follows ch
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from copy import copy
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -100,23 +100,22 @@ class MemoryChanges:
         self.hidden.pop(memory.id, None)
         self.restored[memory.id] = memory
 
-    def hide(self, ids: Iterable[MemoryId], cause: Cause) -> None:
+    def hide(self, ids: Collection[MemoryId], cause: Cause) -> None:
         """Note soft-deleted memories."""
-        for memory_id in ids:
-            self._drop(memory_id)
-            self.hidden[memory_id] = cause
+        self._drop(ids)
+        self.hidden.update(dict.fromkeys(ids, cause))
 
-    def purge(self, ids: Iterable[MemoryId]) -> None:
+    def purge(self, ids: Collection[MemoryId]) -> None:
         """Note memories that are gone for good."""
-        for memory_id in ids:
-            self._drop(memory_id)
-            self.purged.add(memory_id)
+        self._drop(ids)
+        self.purged.update(ids)
 
     def copy(self) -> Self:
         """An independent value, to return to when a savepoint is rolled back."""
         return type(self)(*(copy(getattr(self, name)) for name in self.__slots__))
 
-    def _drop(self, memory_id: MemoryId) -> None:
-        self.marked.discard(memory_id)
+    def _drop(self, ids: Collection[MemoryId]) -> None:
+        self.marked.difference_update(ids)
         for earlier in (self.added, self.revised, self.restored, self.hidden):
-            earlier.pop(memory_id, None)
+            for memory_id in ids if earlier else ():
+                earlier.pop(memory_id, None)

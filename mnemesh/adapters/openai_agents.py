@@ -160,7 +160,7 @@ class MnemeshSession:
     async def _clear(self, namespace: Sequence[str]) -> None:
         """Delete a namespace, so that not even the recovery of a retention rule refills it."""
         try:
-            await self._client.api.delete_items(namespace=[*namespace])
+            await self._client.api.delete_items([], namespace=[*namespace])
         except Refused as error:
             if error.code != "invalid":  # a node of 0.7 or earlier deletes only by key
                 raise

@@ -968,8 +968,8 @@ class BlockingApi:
 
     def delete_items(
         self,
+        keys: Sequence[types.KeyInput],
         *,
-        keys: Sequence[types.KeyInput] | None = None,
         shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
@@ -979,7 +979,7 @@ class BlockingApi:
 
         Items by namespace and key; with `shared`, those of colleagues too.
 
-        Instead of `keys`, a `namespace` names all of the agent's own items in it and below it.
+        A `namespace` also deletes all of the agent's own items in it and below it.
 
         HTTP: `POST /api/items/delete`. Access: forget.
         """

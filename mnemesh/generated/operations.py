@@ -972,8 +972,8 @@ class Api:
 
     async def delete_items(
         self,
+        keys: Sequence[types.KeyInput],
         *,
-        keys: Sequence[types.KeyInput] | None = None,
         shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
@@ -983,7 +983,7 @@ class Api:
 
         Items by namespace and key; with `shared`, those of colleagues too.
 
-        Instead of `keys`, a `namespace` names all of the agent's own items in it and below it.
+        A `namespace` also deletes all of the agent's own items in it and below it.
 
         HTTP: `POST /api/items/delete`. Access: forget.
         """

@@ -41,9 +41,10 @@ class Followers:
         elif changes.erased:
             index.changed(changes.erased)  # `corrections.run` goes on; the erasure does not wait
         else:
-            index.stored(each.memory for each in changes.revised.values())
-            index.stored(changes.restored.values())
-            index.changed(changes.marked)
+            if changes.revised or changes.restored or changes.marked:
+                index.stored(each.memory for each in changes.revised.values())
+                index.stored(changes.restored.values())
+                index.changed(changes.marked)
             await corrections.settle(context)
 
     async def _shared_items(self, changes: MemoryChanges) -> None:

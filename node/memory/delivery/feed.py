@@ -214,6 +214,8 @@ class FeedWithRemovals(Feed):
         await self._settle()
         while self._watched.has_due or (after is None and not self._watched.is_settled):
             await self._settle()
+        if after == 0:
+            await self._watched.renumber_old()
         self._known_from = (await self._head()).delivered
         if after is None:
             self.after = self._known_from

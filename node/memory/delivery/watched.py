@@ -104,6 +104,12 @@ class WatchedMemories:
         self._due.update(dict.fromkeys(due))
         return bool(due)
 
+    async def renumber_old(self) -> None:
+        """Prepare for a watcher that starts with nothing."""
+        async with self._lock:
+            now = self._context.now()
+            await self._context.db.transact(watched.renumber_old, self._listener.feed, now)
+
     async def settle(self, listener: Listener) -> None:
         """Number a page of differences, after a review if one is due."""
         async with self._lock:

@@ -118,10 +118,10 @@ class PutItemsInput(Input):
 class DeleteItemsInput(Input):
     """Items by namespace and key; with `shared`, those of colleagues too.
 
-    Instead of `keys`, a `namespace` names all of the agent's own items in it and below it.
+    A `namespace` also deletes all of the agent's own items in it and below it.
     """
 
-    keys: Annotated[list[KeyInput], Field(min_length=1, max_length=MAX_KEYS)] | None = None
+    keys: Annotated[list[KeyInput], Field(max_length=MAX_KEYS)]
     shared: bool = False
     agent_id: Name | None = None
     user_id: User = None
@@ -299,15 +299,13 @@ async def delete_items(call: Call, given: DeleteItemsInput) -> int:
     context = call.services.writing
     agent = call.agent(given.agent_id)
     actor = call.credential.actor
-    if given.namespace and (given.keys or given.shared):
-        raise InvalidInput("namespace cannot be combined with keys or shared")
+    count = 0
+    if keys := list(dict.fromkeys(each.place for each in given.keys)):
+        delete = store.delete_shared if given.shared else store.delete
+        count += await delete(context, agent, keys, actor=actor)
     if given.namespace:
-        return await store.clear(context, agent, given.namespace, actor=actor)
-    if not given.keys:
-        raise InvalidInput("keys or namespace is required")
-    keys = list(dict.fromkeys(each.place for each in given.keys))
-    delete = store.delete_shared if given.shared else store.delete
-    return await delete(context, agent, keys, actor=actor)
+        count += await store.clear(context, agent, given.namespace, actor=actor)
+    return count
 
 
 def _item_page(call: Call, given: SearchItemsInput, found: list[FoundItem]) -> ItemList:

@@ -41,13 +41,14 @@ WORKER: Final = "corrections"
 async def settle(context: WriteContext) -> None:
     """Update the marks that recent commits affect; after a failure, `run` does it."""
     index = context.residency.corrections
+    if not (index.due or index.lock.locked()):
+        return
     if index.lock.statistics().owner is trio.lowlevel.current_task():
         return  # the commit is one of new marks, and `run` follows up on it
-    if index.due or index.lock.locked():
-        try:
-            await _settle_due(context)
-        except MnemeshError as error:
-            log.warning("corrections are applied later: %s", error)
+    try:
+        await _settle_due(context)
+    except MnemeshError as error:
+        log.warning("corrections are applied later: %s", error)
 
 
 async def review(context: WriteContext) -> None:

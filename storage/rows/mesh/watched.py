@@ -87,6 +87,12 @@ async def tell(
         )
 
 
+async def renumber_old(tx: Tx, feed: FeedId, now: datetime) -> None:
+    """Move deliveries behind all purged notices, so that resuming after one reports no gap."""
+    old = await tx.fetch(SQL.before_purged, feed=feed)
+    await tell(tx, feed, {row["memory_id"]: row["version"] for row in old}, now)
+
+
 async def news(
     tx: Tx, feed: FeedId, viewer: Viewer, now: datetime, *, after: int, limit: int, room: int
 ) -> list[News]:

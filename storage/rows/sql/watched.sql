@@ -45,6 +45,13 @@ SELECT :feed, g.id, counted.before + g.place, g.version, :now
 FROM counted, unnest(:ids::bytea[], :versions::bigint[]) WITH ORDINALITY AS g (id, version, place)
 ON CONFLICT (subscription, memory_id) DO UPDATE SET number = excluded.number, version = excluded.version, at = excluded.at;
 
+-- name: before_purged
+-- The deliveries whose numbers are below that of a purged notice.
+SELECT w.memory_id, w.version FROM watched_memories w
+WHERE w.subscription = :feed AND w.version IS NOT NULL
+  AND w.number < (SELECT purged_number FROM subscriptions WHERE id = :feed)
+ORDER BY w.number;
+
 -- name: news
 -- The rows after a number, each with its memory if that is still in this version and readable. The page ends with the
 -- row whose content exceeds `room` bytes in total.

@@ -20,7 +20,8 @@ from node.a2a.operations import tasks as operations
 from node.a2a.skills import Sender
 from node.access.authority import TRUSTED_LOCAL
 from node.asgi.application import Application
-from storage.model import ReadPolicy
+from node.memory.forget import forget
+from storage.model import ReadPolicy, id_text
 from storage.rows.maintenance import a2a_tasks
 from tests.support.a2a_calls import (
     JSONRPC,
@@ -163,6 +164,29 @@ async def test_a_task_keeps_what_its_watch_asked_for(served: Edge, wish: dict[st
                 return part.data.struct_value["memory"]["content"]
 
     assert await served.asyncio_thread.call(first) == "The tax return is due in May"
+
+
+@pytest.mark.slow
+async def test_a_task_with_removals_gets_notices(served: Edge) -> None:
+    project, (ada, _) = await sailors(served.world, "ada", "bob")
+    token = served.token("agent", {"agent": "bob"})
+    watched = await task(served, "watch", {"everything": True, "removals": True}, token=token)
+    memory = await announce(served.world, ada, project, SEA)
+
+    async def forget_it() -> None:
+        await forget(served.world.context, ada, [memory.id])
+
+    async def notice() -> str:
+        async with a2a_client(served, token=token) as client:
+            request = types.SubscribeToTaskRequest(id=watched["id"])
+            async with aclosing(client.subscribe(request)) as events:
+                await anext(events)
+                await anext(events)
+                await served.asyncio_thread.to_trio(forget_it)
+                (part,) = (await anext(events)).artifact_update.artifact.parts
+                return part.data.struct_value["removed"]
+
+    assert await served.asyncio_thread.call(notice) == id_text(memory.id)
 
 
 @pytest.mark.slow

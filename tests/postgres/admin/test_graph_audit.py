@@ -13,6 +13,7 @@ import trio
 
 from node.admin.doctor import cold_audit, graph_audit
 from node.admin.doctor.graph_audit import audit_graph
+from node.index.following import FollowingResidency
 from node.index.residency import Residency
 from storage.cold.segment import keys_of_ids
 from storage.model import Details, Memory, Visibility
@@ -200,7 +201,7 @@ async def test_a_memory_that_is_being_stored_is_no_drift(
 ) -> None:
     """Its row is committed, and the graph gets it a moment later."""
     await filled(world)
-    add = Residency.add
+    add = FollowingResidency._add
     committed, added = trio.Event(), trio.Event()
     compare, seen = graph_audit._compare_all, []
 
@@ -216,7 +217,7 @@ async def test_a_memory_that_is_being_stored_is_no_drift(
         await add(residency, new, **options)
         added.set()
 
-    monkeypatch.setattr(Residency, "add", add_late)
+    monkeypatch.setattr(FollowingResidency, "_add", add_late)
     monkeypatch.setattr(graph_audit, "_compare_all", compare_then_add)
     nursery.start_soon(world.store, await world.agent("audited"), "a kettle on its way")
     await committed.wait()

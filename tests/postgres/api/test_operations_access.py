@@ -258,6 +258,7 @@ EXAMPLES: Final[dict[type[messages.Message], messages.Message]] = {
     messages.Ping: messages.Ping(1),
     messages.Watch: messages.Watch(1),
     messages.WatchFor: messages.WatchFor(1, everything=True),
+    messages.WatchWithRemovals: messages.WatchWithRemovals(1, everything=True),
     messages.Modify: messages.Modify(1, bytes(16), values.MemoryChanges(pinned=True)),
     messages.List: messages.List(1),
     messages.Delete: messages.Delete(1, (bytes(16),)),

@@ -183,6 +183,11 @@ PATHS: Final[dict[str, Path]] = {
         by_port(lambda c, a: followed_over_port(c, a.last, about=[TEXT, LAST])),
         handed=True,
     ),
+    "port watch, with removals": Path(
+        "WatchWithRemovals",
+        by_port(lambda c, a: followed_over_port(c, a.last, everything=True, removals=True)),
+        handed=True,
+    ),
     "http recall, fast": Path(RECALL, lambda a: a.recall(fast=True)),
     "http recall": Path(RECALL, lambda a: a.recall()),
     "http recall, explained": Path(RECALL, lambda a: a.recall(explain=True)),

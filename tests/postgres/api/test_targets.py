@@ -384,7 +384,8 @@ BY_MESSAGE: Final[dict[type[messages.Message], str]] = {
     messages.List: PROJECTS,
 }
 WITHOUT_NAMES: Final = {
-    *(messages.Ping, messages.Watch, messages.WatchFor, messages.PutItems, messages.GetItems),
+    *(messages.Ping, messages.Watch, messages.WatchFor, messages.WatchWithRemovals),
+    *(messages.PutItems, messages.GetItems),
     *(messages.DeleteItems, messages.SearchItems, messages.ListNamespaces),
     *(messages.PutSharedItems, messages.GetSharedItems, messages.DeleteSharedItems),
     *(messages.SearchSharedItems, messages.ListSharedNamespaces),

@@ -173,7 +173,8 @@ def fast_messages(seeded: Seeded) -> Iterator[messages.Message]:
         "items": [(values.ItemDraft(*msgspec.structs.astuple(key), "{}"),)],
         "keys": [(key,)],
     }
-    for kind in MESSAGES.keys() - {messages.Watch, messages.WatchFor, messages.Recall}:
+    watches = {messages.Watch, messages.WatchFor, messages.WatchWithRemovals}
+    for kind in MESSAGES.keys() - {*watches, messages.Recall}:
         required = [each.name for each in msgspec.structs.fields(kind) if each.required]
         for given in replace(seeded, values=known).requests(required, ()):
             yield kind(**given)

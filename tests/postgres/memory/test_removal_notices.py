@@ -262,10 +262,12 @@ async def test_a_watch_that_resumes_behind_purged_notices_is_told_so(team):
     team.world.pass_time(days=31)
     await sweep(team.world)
     assert await team.world.value("SELECT array_agg(memory_id) FROM watched_memories") == [kept.id]
-    missed = [(await team.watch(after=after)).missed for after in (before, feed.after, 0)]
-    assert missed == [1, 0, 0]
+    assert [(await team.watch(after=after)).missed for after in (before, feed.after)] == [1, 0]
     with pytest.raises(UnknownSequence):
         await team.watch(after=feed.after + 1)
+    anew = await team.watch(after=0)
+    assert (anew.missed, await news(anew, 1)) == (0, ["it stays"])
+    assert (await team.watch(after=anew.after)).missed == 0
 
 
 async def test_a_deletion_that_no_watch_has_asked_about_costs_no_statement(team, monkeypatch):

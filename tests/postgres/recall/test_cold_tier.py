@@ -14,10 +14,9 @@ import pytest
 import trio
 
 from erasure import driver, requests
-from node.index import cold_tier, residency
+from node.index import cold_tier, following, residency
 from node.memory import forget
 from node.memory.modify import Changes, modify
-from node.memory.writing import writer
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember_batch
 from storage.cold.files import MANIFEST
@@ -311,9 +310,9 @@ async def test_an_erasure_clears_the_files_and_names_them(world: World) -> None:
 async def test_a_bulk_import_is_found_before_it_is_in_the_graph(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(writer, "BULK_RESIDENTS", 0)
+    monkeypatch.setattr(following, "BULK_RESIDENTS", 0)
     agent = await world.agent("a1")
-    stored = await notes(world, agent, writer.BULK_ROWS)
+    stored = await notes(world, agent, following.BULK_ROWS)
     await world.services.workers.snapshots.tick()
     assert not any(each.id in world.graph for each in stored)
     fast = await world.recall(agent, stored[7].content, fast=True, limit=3)
@@ -327,8 +326,8 @@ async def test_a_bulk_import_is_found_before_it_is_in_the_graph(
 async def test_an_import_is_indexed_before_it_is_a_page_ahead(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(writer, "BULK_RESIDENTS", 0)
-    monkeypatch.setattr(writer, "BULK_ROWS", 10)
+    monkeypatch.setattr(following, "BULK_RESIDENTS", 0)
+    monkeypatch.setattr(following, "BULK_ROWS", 10)
     monkeypatch.setattr(cold_tier, "PAGE_ROWS", 30)
     monkeypatch.setattr(cold_tier, "IMPORT_WAIT_S", 60.0)
     agent, index = await world.agent("a1"), world.context.cold.index

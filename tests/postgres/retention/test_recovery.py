@@ -84,7 +84,7 @@ async def test_of_two_deleted_values_of_a_key_the_newer_one_returns(edge):
     [
         {"keys": [{"namespace": [*NAMESPACE, "below"], "key": "gone"}]},
         {"keys": [{"namespace": [*NAMESPACE, "below"], "key": "gone"}], "shared": True},
-        {"namespace": NAMESPACE},
+        {"keys": [], "namespace": NAMESPACE},
     ],
 )
 async def test_an_item_that_was_deleted_meanwhile_stays_deleted(edge, deletion):
@@ -100,15 +100,15 @@ async def test_a_namespace_is_deleted_in_pages(edge, monkeypatch):
     monkeypatch.setattr("node.memory.items.store.MAX_IDS", 2)
     for key in "abcde":
         await put(edge, key)
-    assert (await ok(edge, "/api/items/delete", {"namespace": NAMESPACE}))["count"] == 5
+    deletion = {"keys": [], "namespace": NAMESPACE}
+    assert (await ok(edge, "/api/items/delete", deletion))["count"] == 5
     assert await items(edge) == []
 
 
-@pytest.mark.parametrize("body", [{}, {"namespace": []}, {"namespace": NAMESPACE, "shared": True}])
-async def test_a_deletion_of_items_must_say_which(edge, body):
+async def test_an_empty_namespace_does_not_stand_for_all(edge):
     await put(edge, "k")
-    answer = await edge.post("/api/items/delete", body)
-    assert (answer.status_code, "namespace" in answer.json()["error"]) == (400, True)
+    await ok(edge, "/api/items/delete", {"keys": [], "namespace": []})
+    assert await items(edge) == [("k", 1)]
 
 
 @pytest.mark.parametrize("by", ["id", "filters"])

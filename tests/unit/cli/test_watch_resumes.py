@@ -38,6 +38,19 @@ def test_a_watch_goes_on_behind_what_it_showed_while_the_node_starts_again(
     assert [path.partition("after=")[2] for path in asked] == ["0", "1", "1"]
 
 
+def test_a_notice_is_printed_and_resumed_like_a_delivery(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watch, "PAUSE_S", 0.0)
+    script: Script = [
+        (200, [{"watching": True, "after": 0}, {"seq": 1, "removed": "an-id"}]),
+        (200, [{"watching": True, "after": 1}, delivery(2)]),
+    ]
+    with a_node_that_says(script) as (url, asked):
+        done = CliRunner().invoke(cli, ["watch", "--removals", "--count", "2", "--url", url])
+    assert (done.exit_code, done.stdout) == (0, "1  removed  an-id\n2  bob  time 2\n")
+    assert "after=1" in asked[1]
+    assert all("removals=true" in path for path in asked)
+
+
 def test_a_watch_whose_output_was_blocked_asks_again_for_what_has_waited(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -82,6 +82,18 @@ test("a busy loop does not get a text that was forgotten meanwhile", async () =>
   assert.deepEqual(await texts(watch, 1), ["The door has a new lock"]);
 });
 
+test("notices of removals come from the other node, and resume like deliveries", async () => {
+  const wish = { tags: ["mirror"], removals: true, signal } as const;
+  const watch = await subscribed(buyer.watch(wish));
+  const { id } = await scout.remember("Van 9 leaks oil", { tags: ["mirror"] });
+  const delivery = (await watch.next()).value!;
+  assert.equal(delivery.memory?.content, "Van 9 leaks oil");
+  await scout.forget(id);
+  const notice = (await watch.next()).value!;
+  assert.deepEqual([notice.id, notice.memory], [id, undefined]);
+  assert.deepEqual((await buyer.watch({ ...wish, after: delivery.seq }).next()).value, notice);
+});
+
 test("the node's refusals are thrown, also when a token is revoked during a watch", async () => {
   await assert.rejects(buyer.watch({ after: 1_000_000 }).ready(), { name: "Refused", code: "unnumbered" });
   await assert.rejects(buyer.watch({ about: "cells", everything: true }).ready(), { status: 400 });

@@ -234,6 +234,7 @@ class Api:
         ttl_seconds: timedelta | int | None = None,
         scrub: bool | None = None,
         imported: bool | None = None,
+        by_time: bool | None = None,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
@@ -241,12 +242,14 @@ class Api:
 
         `only_new` states that all messages are new, so the node compares and supersedes nothing. It
         then recognises a retry only by its `idempotency_key`, which must be unique in the session.
-        Otherwise, if a message differs from the turn at its place, as after an edit, the turns from
-        there on are superseded. `position` is that of the first message; without it, the node
-        guesses. `entities` replaces the checkpoint. `scrub` removes credentials and `<private>`
-        text, as the hooks do. The other fields apply to each stored turn. Forgotten messages are
-        left out. So are those from before an erasure of their user or the deletion of their
-        session, unless they are `imported`.
+        With `by_time`, the messages may be any part of the conversation: the node stores those
+        whose text and `created_at` it does not know, and supersedes nothing. Otherwise, if a
+        message differs from the turn at its place, as after an edit, the turns from there on are
+        superseded. `position` is that of the first message; without it, the node guesses.
+        `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text, as the
+        hooks do. The other fields apply to each stored turn. Forgotten messages are left out. So
+        are those from before an erasure of their user or the deletion of their session, unless they
+        are `imported`.
 
         HTTP: `POST /api/sessions/append`. Access: remember.
         """
@@ -269,6 +272,7 @@ class Api:
                 "ttl_seconds": ttl_seconds,
                 "scrub": scrub,
                 "imported": imported,
+                "by_time": by_time,
             },
             is_read=False,
         )

@@ -40,7 +40,7 @@ WRITES: Final = {
     "start_session": "/api/sessions/start",
 }
 """The paths of the idempotent writes."""
-ONLY_WITH: Final = {"append_turns": ("position", "idempotency_key")}
+ONLY_WITH: Final = {"append_turns": ("position", "idempotency_key", "by_time")}
 """Writes that are idempotent only if one of these fields is given."""
 ONLY_WITHOUT: Final = {"erase_selection": "filters", "modify": "if_version"}
 """Writes that are idempotent only if this field is absent."""

@@ -42,6 +42,8 @@ class Continuation(NamedTuple):
     """The position of the next one. If turns are stored from there on, they are abandoned."""
     gets_only_new: bool | None = None
     """The new value of `Conversation.gets_only_new`; None if this call does not tell."""
+    leaves_gaps: bool = True
+    """Whether a later message that is left out still takes a position."""
 
 
 def continuation(

@@ -19,7 +19,7 @@ from node.memory.forget import checked_filters, forget_matching
 from node.memory.writing.drafts import MAX_LABEL, Draft
 from node.memory.writing.late_writes import marks_of
 from node.memory.writing.remember import MAX_BATCH, Turn, remember, turn_drafts
-from node.sessions import new_turns, summaries
+from node.sessions import dated_turns, new_turns, summaries
 from node.sessions.conversation import Fate
 from node.sessions.endings import Endings, Guess
 from node.sessions.history import Continuation, sends_only_new
@@ -162,6 +162,7 @@ class Sessions:
         turns: Sequence[Turn],
         *,
         only_new: bool = False,
+        by_time: bool = False,
         position: int | None = None,
         harness: str | None = None,
         imported: bool = False,
@@ -170,12 +171,14 @@ class Sessions:
 
         `draft` has their common fields, and `position` is that of the first turn. Stored turns that
         they abandon are superseded. With `only_new`, the session has only those turns whose
-        idempotency keys it knows. Unless they are `imported` on purpose, turns from before an
-        erasure of their user, agent or project are left out. Raises ScopeErased if that leaves
-        none, and as `remember` does.
+        idempotency keys it knows, and with `by_time` those with the same text and time. Unless they
+        are `imported` on purpose, turns from before an erasure of their user, agent or project are
+        left out. Raises ScopeErased if that leaves none, and as `remember` does.
         """
         context = self._context
         turns = [turn for turn in turns if turn.text.strip()]
+        if by_time:
+            turns = dated_turns.oldest_first(turns)
         erased = 0 if imported else await self._count_erased(key, turns)
         turns = turns[erased:]
         position = None if position is None else position + erased
@@ -188,7 +191,8 @@ class Sessions:
         activity = Activity(key, at, _harness_name(harness), 0)
         async with self._lock(key):
             done = None
-            guess = None if only_new else self._endings.take_guess(key, given, position)
+            is_history = not (only_new or by_time)
+            guess = self._endings.take_guess(key, given, position) if is_history else None
             if guess is not None and len(guess.new) <= MAX_BATCH:
                 done = await self._append_as_guessed(activity, draft, turns, guess)
             if done is None:
@@ -196,6 +200,10 @@ class Sessions:
                     keys = [turn.idempotency_key for turn in turns if turn.idempotency_key]
                     found = await context.db.read_committed(
                         new_turns.place, context, key, draft, given, keys, imported=imported
+                    )
+                elif by_time:
+                    found = await context.db.read(
+                        dated_turns.place, context, key, draft, given, imported=imported
                     )
                 else:
                     found = await context.db.read(
@@ -415,13 +423,15 @@ async def _rewind(tx: Tx, key: SessionKey, session_mark: bytes, position: int) -
 
 
 def _new_batches(turns: Sequence[Turn], found: Continuation) -> Iterator[tuple[int, list[Turn]]]:
-    """Consecutive new turns, each batch with its position. One that is left out leaves a gap."""
+    """Consecutive new turns, each batch with its position."""
+    position = found.position
     unplaced = range(found.matched, len(turns))
     for fate, run in groupby(unplaced, key=found.fates.__getitem__):
-        if fate == "new":
-            while indexes := list(islice(run, MAX_BATCH)):
-                position = found.position + indexes[0] - found.matched
+        while indexes := list(islice(run, MAX_BATCH)):
+            if fate == "new":
                 yield position, [turns[index] for index in indexes]
+            if fate == "new" or found.leaves_gaps:
+                position += len(indexes)
 
 
 async def _first_and_last_turns(tx: Tx, session: Session, now: datetime) -> list[Memory]:

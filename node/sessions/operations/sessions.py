@@ -86,6 +86,8 @@ class AppendInput(SessionName):
 
     `only_new` states that all messages are new, so the node compares and supersedes nothing. It
     then recognises a retry only by its `idempotency_key`, which must be unique in the session.
+    With `by_time`, the messages may be any part of the conversation: the node stores those whose
+    text and `created_at` it does not know, and supersedes nothing.
     Otherwise, if a message differs from the turn at its place, as after an edit, the turns from
     there on are superseded. `position` is that of the first message; without it, the node guesses.
     `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text, as the
@@ -106,6 +108,7 @@ class AppendInput(SessionName):
     ttl_seconds: Lifetime = None
     scrub: bool = False
     imported: bool = False
+    by_time: bool = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -247,7 +250,8 @@ async def start_session(call: Call, given: StartInput) -> SessionInfo:
     rate="remember",
     reach="within",
     idempotent=True,
-    idempotent_with=("position", "idempotency_key"),  # another append may come between attempts
+    # Another append may come between the attempts.
+    idempotent_with=("position", "idempotency_key", "by_time"),
     removes_nothing=True,
 )
 async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
@@ -256,6 +260,8 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
         raise InvalidInput(f"messages must have 1 to {MAX_MESSAGES} items")
     if given.only_new and given.position is not None:
         raise InvalidInput("only_new and position cannot be combined: new messages go to the end")
+    if given.by_time and (given.only_new or given.position is not None):
+        raise InvalidInput("by_time cannot be combined with only_new or position")
     if given.idempotency_key is not None and not given.only_new:
         raise InvalidInput("idempotency_key needs only_new: a history is recognised by its texts")
     key = session_key(call.agent(given.agent_id), given.session)
@@ -283,6 +289,7 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
         make_draft(call, common),
         turns,
         only_new=given.only_new,
+        by_time=given.by_time,
         position=given.position,
         harness=given.harness,
         imported=given.imported,

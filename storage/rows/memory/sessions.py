@@ -309,6 +309,14 @@ async def fingerprints(tx: Tx, key: SessionKey, unread: range, now: datetime) ->
     return [Fingerprint(*row) for row in rows]
 
 
+async def dated(
+    tx: Tx, key: SessionKey, since: datetime, until: datetime, now: datetime
+) -> list[tuple[bytes, datetime, bool]]:
+    """The digest and the time of each turn of a period, and whether it was removed."""
+    rows = await tx.fetch(SQL.dated, **_named(key), since=since, until=until, now=now)
+    return [(digest, said_at, is_removed) for digest, said_at, is_removed in rows]
+
+
 async def turns(tx: Tx, key: SessionKey, now: datetime, limit: int, first: int = 0) -> list[Memory]:
     """Readable turns in their order, from position `first`."""
     rows = await tx.fetch(SQL.turns, **_named(key), first=first, now=now, limit=limit)

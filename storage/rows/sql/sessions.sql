@@ -116,6 +116,19 @@ FROM (VALUES (0, :unread_from::integer - 1), (:unread_to::integer, 2147483647)) 
 ) turn
 WHERE is_removed OR NOT is_abandoned;
 
+-- name: dated
+-- The turns that were given a time within a period, also the abandoned and the deleted ones.
+SELECT substring(source_digest FOR 8), created_at, deleted_at IS NOT NULL OR coalesce(expires_at <= :now, false)
+FROM (
+    SELECT source_digest, dated, created_at, deleted_at, expires_at
+    FROM memories m
+    WHERE sequence = :key AND position >= 0 AND agent_id = :agent_id
+      AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
+      AND source_type = 'turn' AND source_digest IS NOT NULL
+    OFFSET 0
+) turn
+WHERE dated AND created_at >= :since AND created_at < :until;
+
 -- name: endings
 -- For each session its next position, whether it has lost turns, and its turns from a position on, without the
 -- abandoned ones. IS NOT DISTINCT FROM keeps the planner from choosing the index of agents.

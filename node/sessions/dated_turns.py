@@ -1,0 +1,81 @@
+"""Places messages that are recognised by their text and their time, as the events of a log are.
+
+Their order and their neighbours decide nothing, so a call may have any part of a conversation.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+
+from node.memory.context import WriteContext
+from node.memory.writing import late_writes
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import Turn
+from node.sessions.conversation import Fate, Message
+from node.sessions.history import Continuation
+from node.sessions.stored_history import Comparison
+from storage.errors import InvalidInput
+from storage.identity import clock
+from storage.model import EPOCH, LAST_POSITION, to_ms
+from storage.postgres.pool import Tx
+from storage.rows.deletion import removal_marks
+from storage.rows.memory import sessions
+from storage.rows.memory.sessions import SessionKey
+
+
+def oldest_first(turns: Sequence[Turn]) -> list[Turn]:
+    """The turns in the order of their times. Raises InvalidInput for one that has none."""
+
+    def time_of(turn: Turn) -> datetime:
+        if turn.created_at is None:
+            raise InvalidInput("by_time needs a created_at in every message")
+        return turn.created_at
+
+    return sorted(turns, key=time_of)
+
+
+async def place(
+    tx: Tx,
+    context: WriteContext,
+    key: SessionKey,
+    draft: Draft,
+    given: Sequence[Message],
+    *,
+    imported: bool,
+) -> Comparison:
+    """Put the messages that the session never had at its end. Raises LateWrite."""
+    marks = late_writes.marks_of(context, key.agent_id, key.user_id)
+    session_mark = marks.session(key.key)
+    erased_stamp, has_forgotten = await removal_marks.of_session(tx, session_mark)
+    if erased_stamp is not None and draft.seen is not None and erased_stamp >= draft.seen:
+        raise late_writes.late_write(context, erased_stamp)
+
+    # One stored turn accounts for one message, since two can be equal even in their time.
+    earlier: dict[tuple[bytes | None, int | None], list[Fate]] = defaultdict(list)
+    if times := [each.said_ms for each in given if each.said_ms is not None]:
+        since = EPOCH + timedelta(milliseconds=min(times))
+        until = EPOCH + timedelta(milliseconds=max(times) + 1)
+        stored = await sessions.dated(tx, key, since, until, context.now())
+        for digest, said_at, is_removed in stored:
+            earlier[digest, to_ms(said_at)].append("forgotten" if is_removed else "known")
+    if has_forgotten:
+        digests = {marks.turn(key.key, each.text): each.text for each in given}
+        for mark, _, forgotten_said_at, _ in await removal_marks.forgotten_turns(
+            tx, session_mark, key.project_id, range(LAST_POSITION), list(digests)
+        ):
+            if forgotten_said_at is not None:
+                earlier[digests.get(mark), to_ms(forgotten_said_at)].append("forgotten")
+
+    erased_ms = None if erased_stamp is None or imported else clock.millis(erased_stamp)
+    fates: list[Fate] = []
+    for message in given:
+        if unclaimed := earlier[message.text, message.said_ms]:
+            fates.append(unclaimed.pop(0))
+        elif erased_ms is not None and (message.said_ms or 0) <= erased_ms:
+            fates.append("erased")
+        else:
+            fates.append("new")
+    end = await sessions.next_position(tx, key)
+    return Comparison(end, Continuation(fates, 0, end, leaves_gaps=False))

@@ -10,13 +10,16 @@ from functools import partial, wraps
 from typing import Any, TypeVar
 
 from mnemesh.adapters.common import (
+    CONTEXT_TOKENS,
     Visibility,
     acting,
     awaitable,
     key_for_turns,
+    query_of,
     requires,
-    spoken_text,
+    turn_of,
 )
+from mnemesh.adapters.outages import OutageGuard
 from mnemesh.client import BlockingClient, Client
 from mnemesh.client.conversations import running_for
 
@@ -24,6 +27,7 @@ with requires("agent-framework-core"):
     import agent_framework
     from agent_framework import (
         AgentSession,
+        CompactionProvider,
         ContextProvider,
         Message,
         ResponseStream,
@@ -41,7 +45,7 @@ class MnemeshContextProvider(ContextProvider):
     under the conversation's key, else under the session's id.
 
     `visibility`: who finds the turns; by default only this agent for a user, else its colleagues
-    too.
+    too. While the node is down, runs go on without it and log a warning, unless `strict`.
     """
 
     def __init__(
@@ -50,28 +54,31 @@ class MnemeshContextProvider(ContextProvider):
         *,
         user_id: str | None = None,
         visibility: Visibility = None,
-        max_tokens: int = 2_000,
+        max_tokens: int = CONTEXT_TOKENS,
         source_id: str = "mnemesh",
+        strict: bool = False,
     ) -> None:
         super().__init__(source_id)
         self._client = awaitable(client if user_id is None else client.for_user(user_id))
         self._visibility = visibility
         self._max_tokens = max_tokens
+        self._guard = OutageGuard(client, strict=strict)
 
     async def before_run(
         self, *, agent: Any, session: AgentSession, context: SessionContext, state: dict[str, Any]
     ) -> None:
         """Add the context as instructions, which unlike messages stay out of every history."""
-        question = [spoken_text(each.text, "user") for each in _unanswered(context.input_messages)]
-        has_history = bool(context.get_messages() or context.service_session_id)
+        query = query_of(_subject(context.input_messages))
+        own_turns = not _has_whole_history(agent, context)
         client = acting(self._client, session.state.get("user_id"))
         key = key_for_turns(session.session_id)
         # A stream can end after the block in which it began.
         context.metadata[self.source_id] = {"user_id": client.user_id, "key": key}
-        found = await client.context(
-            "\n".join(question), self._max_tokens, session=key, own_turns=not has_history
+        found = await self._guard.acall(
+            partial(client.context, query, self._max_tokens, session=key, own_turns=own_turns),
+            f"no context was recalled for the session {key!r}",
         )
-        if found.text:
+        if found is not None and found.text:
             context.extend_instructions(self.source_id, found.text)
 
     async def after_run(
@@ -80,11 +87,7 @@ class MnemeshContextProvider(ContextProvider):
         """Store what the user and the agent have said in this run."""
         replies = context.response.messages if context.response else []
         turns = [
-            {
-                "role": each.role,
-                "name": each.author_name,
-                "content": spoken_text(each.text, each.role),
-            }
+            turn_of(each.role, each.text, each.author_name)
             for each in (*_unanswered(context.input_messages), *replies)
             if each.role in ("user", "assistant") and each.text.strip()
         ]
@@ -94,7 +97,28 @@ class MnemeshContextProvider(ContextProvider):
         named = session.state.get("user_id")
         client = acting(self._client, began.get("user_id") if named is None else named)
         key = began.get("key") or key_for_turns(session.session_id)
-        await client.append_turns(key, turns, only_new=True, visibility=self._visibility)
+        await self._guard.acall(
+            partial(client.append_turns, key, turns, only_new=True, visibility=self._visibility),
+            f"an exchange of the session {key!r} was not stored",
+        )
+
+
+def _subject(messages: Sequence[Message]) -> str:
+    """What a run is about. In a workflow, colleagues' replies follow the user's request."""
+    if question := _unanswered(messages):
+        return "\n".join(each.text for each in question)
+    last_by_role = {each.role: each.text for each in messages if each.text.strip()}
+    return "\n".join(last_by_role.get(role, "") for role in ("user", "assistant"))
+
+
+def _has_whole_history(agent: Any, context: SessionContext) -> bool:
+    """Whether the prompt has the session's earlier turns anyway. A compaction drops some."""
+    if any(isinstance(each, CompactionProvider) for each in agent.context_providers):
+        return False
+    for owner in (agent, getattr(agent, "client", None)):  # a workflow has neither
+        if getattr(owner, "compaction_strategy", None) is not None:
+            return False
+    return bool(context.get_messages() or context.service_session_id)
 
 
 def _unanswered(messages: Sequence[Message]) -> list[Message]:

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 import unicodedata
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager
+from contextvars import copy_context
 from functools import partial
 from hashlib import sha256
 from typing import Any, Final, Literal, TypeAlias, TypeVar, cast
@@ -15,11 +18,15 @@ from mnemesh.client.chat import MAX_OUTPUT_BYTES, plain_messages, shortened
 from mnemesh.client.conversations import current_conversation, default_user
 
 C = TypeVar("C", Client, BlockingClient)
+T = TypeVar("T")
 
 Visibility: TypeAlias = Literal["global", "private"] | None
 """None lets the node choose: `private` for a user's data, and `global` for any other."""
 
+CONTEXT_TOKENS: Final = 2_000
+"""The default budget of a context that an adapter puts into a prompt."""
 MAX_HITS: Final = 50
+MAX_NAME_CHARS: Final = 256
 MAX_QUERY_CHARS: Final = 16 << 10
 MAX_SESSION_KEY_CHARS: Final = 256
 
@@ -61,7 +68,30 @@ class _InThreads:
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):  # `copy` looks for such names before `_target` is set
             raise AttributeError(name)
-        return partial(asyncio.to_thread, getattr(self._target, name))
+        method = getattr(self._target, name)
+
+        async def call(*args: Any, **kwargs: Any) -> Any:
+            return await asyncio.wrap_future(in_thread(partial(method, *args, **kwargs)))
+
+        return call
+
+
+def in_thread(work: Callable[[], T]) -> Future[T]:
+    """Start work in the caller's context, and in a thread for which nothing has to wait.
+
+    A program would wait for the threads of an executor at its end, even if the node is paused.
+    """
+    outcome: Future[T] = Future()
+    outcome.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            outcome.set_result(work())
+        except BaseException as error:  # noqa: BLE001 - raised by whoever takes the result
+            outcome.set_exception(error)
+
+    threading.Thread(target=copy_context().run, args=[run], name="mnemesh", daemon=True).start()
+    return outcome
 
 
 def acting(client: C, user_id: str | None = None) -> C:
@@ -92,6 +122,19 @@ def spoken_text(text: str, role: str) -> str:
     """A message's text without reasoning, in a form and size that any request can carry."""
     (message,) = plain_messages({"role": role, "content": text})
     return shortened(message["content"], role, MAX_OUTPUT_BYTES)
+
+
+def turn_of(role: str, text: str, name: str | None = None) -> dict[str, str]:
+    """A message for `append_turns`. The node leaves it out if it has no words."""
+    turn = {"role": role, "content": spoken_text(text, role)}
+    if speaker := speaker_name(name):
+        turn["name"] = speaker
+    return turn
+
+
+def speaker_name(name: str | None) -> str | None:
+    """An agent's name or role as one line that a node accepts."""
+    return " ".join((name or "").split())[:MAX_NAME_CHARS].strip() or None
 
 
 def query_of(prompt: str) -> str:

@@ -9,37 +9,55 @@ serves only the calls that list and delete.
 
 from __future__ import annotations
 
-import re
-from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from datetime import UTC, datetime
-from functools import wraps
-from itertools import islice
-from typing import Any, Final, Self
+from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
+from functools import partial, wraps
+from typing import Any, Final
+from uuid import uuid4
 
-from mnemesh.adapters.common import MAX_HITS, Visibility, acting, query_of, requires, spoken_text
-from mnemesh.adapters.runs import pass_on_user
-from mnemesh.client import BlockingClient, Hit, InvalidArgument, MemoryRecord
+from mnemesh.adapters.common import (
+    CONTEXT_TOKENS,
+    MAX_HITS,
+    Visibility,
+    acting,
+    key_for_turns,
+    query_of,
+    requires,
+    session_key,
+    speaker_name,
+    turn_of,
+)
+from mnemesh.adapters.crewai_records import (
+    SOURCE_TYPE,
+    TURN_MARK,
+    Backend,
+    ancestors,
+    filters_of,
+    record_of,
+    scope_marks,
+)
+from mnemesh.adapters.crewai_steps import RUN_METHODS, STEP, Prompting, Saving, SavingByTool
+from mnemesh.adapters.runs import noting_errors, pass_on_user
+from mnemesh.client import BlockingClient, Hit, InvalidArgument, NodeUnavailable
+from mnemesh.client.conversations import current_conversation
 from mnemesh.scrub import without_context
 
 with requires("crewai"):
     from crewai import Agent, Crew, Flow
     from crewai.agents.agent_builder.base_agent import BaseAgent
-    from crewai.memory.types import MemoryMatch, ScopeInfo
+    from crewai.lite_agent import LiteAgent
+    from crewai.memory.types import MemoryMatch
     from crewai.memory.types import MemoryRecord as Record
     from crewai.memory.unified_memory import Memory
     from crewai.memory.utils import join_scope_paths
 
-SOURCE_TYPE: Final = "crewai"
-"""Marks what this adapter has stored, so that a reset leaves the agent's other memories alone."""
-SCOPE_KEY: Final = "crewai_scope_"
-"""With a depth, a key of the metadata. Filters cannot match prefixes, so each ancestor has one."""
-PAGE_RECORDS: Final = 200
-_FINISHED_TASK: Final = re.compile(
-    r"(?:Task|Input): (?P<request>.*?)\nAgent: .*?\nResult: (?:.*?Final Answer:)?(?P<result>.*)",
-    re.DOTALL,
-)
-"""What CrewAI passes to `extract_memories`. The model's reasoning precedes its final answer."""
+MIN_CONTEXT_TOKENS: Final = 50
+
+
+class _ContextMatch(MemoryMatch):
+    def format(self) -> str:
+        """The text for the prompt, without the score that CrewAI would put before it."""
+        return str(self.record.content)
 
 
 class MnemeshMemory(Memory):
@@ -49,6 +67,9 @@ class MnemeshMemory(Memory):
     to a user. Without either, the user is that of the `mnemesh.conversation` or of the run around
     the call. `visibility`: who finds what is stored; by default only this agent for a user, else
     its colleagues too. `root_scope` and `read_only` are CrewAI's.
+
+    A prompt gets a context of up to `max_tokens`. While the node is down, runs go on without it and
+    log a warning, unless `strict`.
     """
 
     def __init__(
@@ -59,18 +80,19 @@ class MnemeshMemory(Memory):
         visibility: Visibility = None,
         root_scope: str | None = None,
         read_only: bool = False,
+        max_tokens: int = CONTEXT_TOKENS,
+        strict: bool = False,
     ) -> None:
         if not isinstance(client, BlockingClient):
             raise InvalidArgument("client: expected a BlockingClient, since CrewAI does not await")
-        backend = _Backend(client if user_id is None else client.for_user(user_id), visibility)
+        bound = client if user_id is None else client.for_user(user_id)
+        backend = Backend(bound, visibility, max_tokens, strict=strict)
         super().__init__(storage=backend, root_scope=root_scope, read_only=read_only)
 
     def extract_memories(self, content: str) -> list[str]:
-        """One memory: a finished task with its result, or any other text as it is."""
-        if task := _FINISHED_TASK.fullmatch(content):
-            result = spoken_text(task["result"], "assistant").strip()
-            content = f"{spoken_text(task['request'], 'user')}\nResult: {result}"
-        content = without_context(content).strip()
+        """One memory: a finished run's request with its result, or any other text as it is."""
+        step = STEP.get()
+        content = step.note if isinstance(step, Saving) else without_context(content).strip()
         return [content] if content else []
 
     def remember(
@@ -85,21 +107,49 @@ class MnemeshMemory(Memory):
         agent_role: str | None = None,
         root_scope: str | None = None,
     ) -> Record | None:
-        """Store a text, unless its scope has it already. `private` keeps it from colleagues."""
+        """Store a text, unless its scope has it already. `private` keeps it from colleagues.
+
+        Returns None if the memory is read-only or the node is down.
+        """
         if self.read_only:
             return None
+        step = STEP.get()
         path = join_scope_paths(root_scope or self.root_scope, scope)
-        stored = acting(self.storage.client, source).remember(
-            content,
-            scope=path,
-            tags=categories or (),
-            metadata={**(metadata or {}), **_ancestors(path)},
-            importance=self.default_importance if importance is None else importance,
-            visibility="private" if private else self.storage.visibility,
-            who=agent_role,
-            source_type=SOURCE_TYPE,
+        with noting_errors() if isinstance(step, Saving) else nullcontext():
+            client = acting(self.storage.client, source)
+            is_run = isinstance(step, Saving) and content == step.note
+            if isinstance(step, Saving) and is_run and (step.is_chat or client.user_id):
+                self._store_exchange(client, step, path)
+                return None
+            remember = partial(
+                client.remember,
+                content,
+                scope=path,
+                tags=categories or (),
+                metadata={**(metadata or {}), **ancestors(path)},
+                importance=self.default_importance if importance is None else importance,
+                visibility="private" if private else self.storage.visibility,
+                who=speaker_name(agent_role),
+                source_type=SOURCE_TYPE,
+            )
+            subject = "a task with its result" if is_run else "a note"
+            stored = self.storage.guard.call(remember, f"{subject} was not stored")
+        if stored is None and isinstance(step, SavingByTool):  # CrewAI tells the model
+            raise NodeUnavailable("the memory is unavailable, so this was not saved")
+        return None if stored is None else record_of(stored.memory)
+
+    def _store_exchange(self, client: BlockingClient, run: Saving, path: str) -> None:
+        """Store a chat as turns, so that the profile, and the TTL of conversations, apply to it."""
+        append = partial(
+            client.api.append_turns,
+            session=key_for_turns(uuid4().hex),
+            messages=[turn_of("user", run.request), turn_of("assistant", run.result, run.role)],
+            only_new=True,
+            idempotency_key=uuid4().hex,
+            visibility=self.storage.visibility,
+            metadata={**TURN_MARK, **ancestors(path)},
         )
-        return _record(stored.memory)
+        self.storage.guard.call(append, "a request with its answer was not stored")
 
     def remember_many(self, contents: list[str], *args: Any, **kwargs: Any) -> list[Record]:
         """`remember` for several texts, which are all stored when this returns."""
@@ -118,21 +168,54 @@ class MnemeshMemory(Memory):
     ) -> list[MemoryMatch]:
         """Up to 50 memories, also those of colleagues, as the node ranks them at either `depth`.
 
-        `include_private` without a `source` searches the memories of all users.
+        `include_private` without a `source` searches the memories of all users. When an agent fills
+        its prompt, the matches are contexts instead.
         """
+        searches = filters_of(join_scope_paths(self.root_scope, scope), categories)
+        if isinstance(step := STEP.get(), Prompting):
+            with noting_errors():
+                return self._contexts(acting(self.storage.client, source), step, searches)
         text = query_of(query)
         if not text:
             return []
         all_users = include_private and source is None
         client = self.storage.client if all_users else acting(self.storage.client, source)
         hits: dict[str, Hit] = {}
-        for filters in _filters(join_scope_paths(self.root_scope, scope), categories):
-            answer = client.recall(
-                text, limit=min(limit, MAX_HITS), filters=filters, all_users=all_users
+        for filters in searches:
+            recall = partial(
+                client.recall,
+                text,
+                limit=min(limit, MAX_HITS),
+                filters=filters,
+                all_users=all_users,
             )
-            hits.update((hit.id, hit) for hit in answer.hits)
+            if answer := self.storage.guard.call(recall, "no memories were recalled for a search"):
+                hits.update((hit.id, hit) for hit in answer.hits)
         best = sorted(hits.values(), key=lambda hit: hit.score, reverse=True)[:limit]
-        return [MemoryMatch(record=_record(hit), score=hit.score) for hit in best]
+        return [MemoryMatch(record=record_of(hit), score=hit.score) for hit in best]
+
+    def _contexts(
+        self, client: BlockingClient, prompt: Prompting, searches: Sequence[Any]
+    ) -> list[MemoryMatch]:
+        """One context, or for a slice one for each scope and category, which share the budget."""
+        budget = self.storage.max_tokens
+        share = max(budget // (prompt.scopes * len(searches)), min(budget, MIN_CONTEXT_TOKENS))
+        key = current_conversation().key
+        matches: list[MemoryMatch] = []
+        for filters in searches:
+            context = partial(
+                client.context,
+                query_of(prompt.request),
+                share,
+                session=key and session_key(key),
+                filters=filters,
+                exclude=[*prompt.shown],
+            )
+            found = self.storage.guard.call(context, "no context was recalled for a prompt")
+            if found is not None and found.text:
+                prompt.shown += [part.key for part in found.parts if part.key]
+                matches.append(_ContextMatch(record=Record(content=found.text), score=1.0))
+        return matches
 
     def update(
         self,
@@ -145,122 +228,18 @@ class MnemeshMemory(Memory):
     ) -> Record:
         """Change one of the agent's own memories. Its scope cannot change."""
         client = acting(self.storage.client)
-        stored = _record(client.get(record_id))
+        memory = client.get(record_id)
+        stored = record_of(memory)
         if self.read_only:
             return stored
         if scope is not None and join_scope_paths(None, scope) != stored.scope:
             raise InvalidArgument("scope cannot be changed: forget the memory and store it again")
         if metadata is not None:
-            metadata = {**metadata, **_ancestors(stored.scope)}
+            metadata = {**metadata, **scope_marks(memory)}
         changed = client.modify(
             record_id, content=content, tags=categories, metadata=metadata, importance=importance
         )
-        return _record(changed)
-
-
-class _Backend:
-    """The calls of CrewAI's `StorageBackend` that need no vector."""
-
-    def __init__(self, client: BlockingClient, visibility: Visibility) -> None:
-        self.client = client
-        self.visibility = visibility
-
-    def __deepcopy__(self, memo: object) -> Self:
-        return self
-
-    def list_records(self, scope_prefix: str | None, limit: int, offset: int) -> list[Record]:
-        return [*islice(self._records(scope_prefix), offset, offset + limit)]
-
-    def list_categories(self, scope_prefix: str | None) -> dict[str, int]:
-        return Counter(name for each in self._records(scope_prefix) for name in each.categories)
-
-    def list_scopes(self, parent: str) -> list[str]:
-        return [*self.get_scope_info(parent).child_scopes]
-
-    def get_scope_info(self, scope: str) -> ScopeInfo:
-        records = [*self._records(scope)]
-        child_key = f"{SCOPE_KEY}{len(_ancestors(scope)) + 1}"
-        paths = [_ancestors(each.scope) for each in records]
-        return ScopeInfo(
-            path=scope,
-            record_count=len(records),
-            categories=sorted({name for each in records for name in each.categories}),
-            oldest_record=min((each.created_at for each in records), default=None),
-            newest_record=max((each.created_at for each in records), default=None),
-            child_scopes=sorted({each[child_key] for each in paths if child_key in each}),
-        )
-
-    def delete(
-        self,
-        scope_prefix: str | None = None,
-        categories: list[str] | None = None,
-        record_ids: list[str] | None = None,
-        older_than: datetime | None = None,
-        metadata_filter: dict[str, Any] | None = None,
-    ) -> int:
-        """Forget the matching memories that this adapter has stored for the agent."""
-        client = acting(self.client)
-        count = 0
-        for filters in _filters(scope_prefix, categories, metadata_filter):
-            filters["source_type"] = SOURCE_TYPE
-            if older_than is not None:
-                filters["until"] = older_than.replace(tzinfo=older_than.tzinfo or UTC)
-            if record_ids is None:
-                matches: Any = client.api.forget(filters=filters)
-                count += matches.count
-            elif ids := [each.id for each in self._listed(filters) if each.id in record_ids]:
-                count += len(client.forget(ids).forgotten_ids)
-        return count
-
-    def reset(self, scope_prefix: str | None) -> None:
-        self.delete(scope_prefix)
-
-    def _records(self, scope: str | None) -> Iterator[Record]:
-        (filters,) = _filters(scope)
-        return map(_record, self._listed(filters))
-
-    def _listed(self, filters: Mapping[str, Any]) -> Iterator[MemoryRecord]:
-        client = acting(self.client)
-        page = client.list(filters, limit=PAGE_RECORDS)
-        yield from page.memories
-        while page.cursor is not None:
-            page = client.list(filters, limit=PAGE_RECORDS, cursor=page.cursor)
-            yield from page.memories
-
-
-def _ancestors(scope: str | None) -> dict[str, str]:
-    """The metadata of a scope; `/a/b` has `crewai_scope_1="/a"` and `crewai_scope_2="/a/b"`."""
-    names = [name for name in (scope or "").split("/") if name]
-    depths = range(1, len(names) + 1)
-    return {f"{SCOPE_KEY}{depth}": "/" + "/".join(names[:depth]) for depth in depths}
-
-
-def _filters(
-    scope: str | None,
-    categories: Sequence[str] | None = None,
-    metadata: Mapping[str, Any] | None = None,
-) -> list[Any]:
-    """A filter for each category: CrewAI wants any of them, but a filter needs all its tags."""
-    innermost = [*_ancestors(scope).items()][-1:]
-    conditions = {**(metadata or {}), **dict(innermost)}
-    common = {"metadata": conditions} if conditions else {}
-    return [{**common, "tags": [name]} for name in categories or ()] or [common]
-
-
-def _record(memory: MemoryRecord | Hit) -> Record:
-    """CrewAI's times are in UTC, without a time zone."""
-    metadata = memory.metadata
-    return Record(
-        id=memory.id,
-        content=memory.content,
-        scope=memory.scope if memory.source_type == SOURCE_TYPE and memory.scope else "/",
-        categories=[*memory.tags],
-        metadata={key: value for key, value in metadata.items() if not key.startswith(SCOPE_KEY)},
-        importance=memory.importance,
-        created_at=memory.created_at.replace(tzinfo=None),
-        source=memory.user_id,
-        private=memory.visibility == "private",
-    )
+        return record_of(changed)
 
 
 def _memory_of(owner: object) -> MnemeshMemory | None:
@@ -305,6 +284,7 @@ def _keep_memory_in_copies() -> None:
 
 
 _keep_memory_in_copies()
-pass_on_user(Agent, ("execute_task", "aexecute_task", "kickoff", "kickoff_async"), _user_of)
+pass_on_user(Agent, RUN_METHODS, _user_of)
+pass_on_user(LiteAgent, RUN_METHODS, _user_of)
 pass_on_user(Crew, ("kickoff", "akickoff"), _user_of_crew)
 pass_on_user(Flow, ("kickoff_async", "resume_async"), _user_of)

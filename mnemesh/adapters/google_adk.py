@@ -2,29 +2,39 @@
 
     runner = Runner(..., memory_service=MnemeshMemoryService(client))
 
-An ADK session is sent as a dated history, so the node stores only the turns that it lacks, and
-leaves out those that were forgotten or erased. Two histories under one key would replace each
-other, so a session keeps its own id inside a `mnemesh.conversation` too.
+The node recognises an event by its text and its time, so it stores each one once, and leaves out
+those that were forgotten or erased. Only a session with a rewind is sent as a history, which
+replaces the turns that it has taken back. Two histories under one key would replace each other, so
+a session keeps its own id inside a `mnemesh.conversation` too.
+
+ADK has one call for the search that fills a prompt and for that of a model. `preload_memory` is
+therefore wrapped, so that the first can get a context.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final
 
 from mnemesh.adapters.common import (
+    CONTEXT_TOKENS,
     Visibility,
     acting,
     awaitable,
     query_of,
     requires,
     session_key,
-    spoken_text,
+    turn_of,
 )
-from mnemesh.adapters.runs import pass_on_user
+from mnemesh.adapters.outages import OutageGuard
+from mnemesh.adapters.runs import enclose, noting_errors, pass_on_user, raising_caught_errors
 from mnemesh.client import BlockingClient, Client, Hit, Refused
+from mnemesh.client.conversations import setting
 
 with requires("google-adk"):
     from google.adk.events import Event
@@ -32,14 +42,21 @@ with requires("google-adk"):
     from google.adk.memory.memory_entry import MemoryEntry
     from google.adk.runners import Runner
     from google.adk.sessions import Session
+    from google.adk.tools import ToolContext
+    from google.adk.tools.preload_memory_tool import PreloadMemoryTool
     from google.genai.types import Content, Part
 
 MAX_REQUEST_BYTES: Final = 800_000
 """Well below the size of a request, and too few for more than the 10,000 turns that it may have."""
+_PRELOADING: Final[ContextVar[ToolContext | None]] = ContextVar("mnemesh_preloading", default=None)
 
 
 class MnemeshMemoryService(BaseMemoryService):
-    """The memory of the client's agent; a search returns up to `limit` (1 to 50) memories.
+    """The memory of the client's agent.
+
+    `preload_memory` gets a context of up to `max_tokens`, and any other search up to `limit`
+    (1 to 50) memories. While the node is down, runs go on without it and log a warning, unless
+    `strict`.
 
     ADK's user is the end user. Since every ADK session needs one, `team_user` names the id that
     names no user; such a session acts for the user of the `mnemesh.conversation` or of the run
@@ -54,20 +71,21 @@ class MnemeshMemoryService(BaseMemoryService):
         team_user: str | None = None,
         visibility: Visibility = None,
         limit: int = 10,
+        max_tokens: int = CONTEXT_TOKENS,
+        strict: bool = False,
     ) -> None:
         self._client = awaitable(client)
         self._team_user = team_user
         self._visibility = visibility
         self._limit = limit
+        self._max_tokens = max_tokens
+        self._guard = OutageGuard(client, strict=strict)
 
     async def add_session_to_memory(self, session: Session) -> None:
         """Store the turns of a session that the node does not have yet."""
-        await self.add_events_to_memory(
-            app_name=session.app_name,
-            user_id=session.user_id,
-            events=session.events,
-            session_id=session.id,
-        )
+        has_rewind = any(each.actions.rewind_before_invocation_id for each in session.events)
+        key = _key_of(session.app_name, session.id)
+        await self._add(session.user_id, key, session.events, None, as_history=has_rewind)
 
     async def add_events_to_memory(
         self,
@@ -78,26 +96,47 @@ class MnemeshMemoryService(BaseMemoryService):
         session_id: str | None = None,
         custom_metadata: Mapping[str, object] | None = None,
     ) -> None:
-        """Store what was said in the latest events of a session, with `custom_metadata`.
+        """Store what was said in any events of a session, with `custom_metadata`.
 
         Raises Refused with the code `scope_erased` if all of it precedes an erasure of the user.
         """
+        key = _key_of(app_name, session_id)
+        await self._add(user_id, key, events, custom_metadata, as_history=False)
+
+    async def _add(
+        self,
+        user_id: str,
+        key: str,
+        events: Sequence[Event],
+        metadata: Mapping[str, object] | None,
+        *,
+        as_history: bool,
+    ) -> None:
         client = self._client_of(user_id)
-        key = session_key(f"{app_name}/{session_id or ''}")
         turns = [_turn(event) for event in _without_rewound(events) if not event.partial]
         batches = [*_batches([each for each in turns if each["content"].strip()])]
-        for batch in batches:
+        append = partial(
+            client.api.append_turns, session=key, visibility=self._visibility, metadata=metadata
+        )
+
+        async def store(batch: list[Any]) -> None:
             try:
-                await client.api.append_turns(
-                    session=key,
-                    messages=batch,
-                    visibility=self._visibility,
-                    metadata=custom_metadata,
-                )
+                await append(messages=batch, by_time=None if as_history else True)
             except Refused as error:
-                # A batch from before an erasure is refused, but new turns may follow it.
-                if error.code != "scope_erased" or batch is batches[-1]:
+                if not str(error).startswith("unknown field"):
                     raise
+                await append(messages=batch)  # a node of 0.7 or earlier knows only histories
+
+        async def store_all() -> None:
+            for batch in batches:
+                try:
+                    await store(batch)
+                except Refused as error:
+                    # A batch from before an erasure is refused, but new turns may follow it.
+                    if error.code != "scope_erased" or batch is batches[-1]:
+                        raise
+
+        await self._guard.acall(store_all, f"new events of the session {key!r} were not stored")
 
     async def add_memory(
         self,
@@ -108,24 +147,48 @@ class MnemeshMemoryService(BaseMemoryService):
         custom_metadata: Mapping[str, object] | None = None,
     ) -> None:
         """Store the texts of some entries as notes."""
-        for entry in memories:
-            await self._client_of(user_id).remember(
+        for number, entry in enumerate(memories, 1):
+            remember = partial(
+                self._client_of(user_id).remember,
                 _text(entry.content),
                 who=entry.author,
                 created_at=_moment(entry.timestamp),
                 metadata={**(custom_metadata or {}), **entry.custom_metadata},
                 visibility=self._visibility,
             )
+            await self._guard.acall(remember, f"entry {number} of {len(memories)} was not stored")
 
     async def search_memory(
         self, *, app_name: str, user_id: str, query: str
     ) -> SearchMemoryResponse:
-        """The user's memories and the general ones, also those of colleagues; best first."""
+        """The user's memories and the general ones, also those of colleagues; best first.
+
+        For `preload_memory`, the only entry is the text of a context.
+        """
         text = query_of(query)
         if not text:
             return SearchMemoryResponse()
-        answer = await self._client_of(user_id).recall(text, limit=self._limit)
-        return SearchMemoryResponse(memories=[_entry(hit) for hit in answer.hits])
+        if (preloading := _PRELOADING.get()) is not None:
+            with noting_errors():
+                return await self._context(user_id, text, preloading)
+        recall = partial(self._client_of(user_id).recall, text, limit=self._limit)
+        answer = await self._guard.acall(recall, "no memories were recalled for a search")
+        return SearchMemoryResponse(memories=[*map(_entry, answer.hits)] if answer else [])
+
+    async def _context(self, user_id: str, query: str, run: ToolContext) -> SearchMemoryResponse:
+        key = _key_of(run.session.app_name, run.session.id)
+        context = partial(
+            self._client_of(user_id).context,
+            query,
+            self._max_tokens,
+            session=key,
+            own_turns=not _has_whole_history(run),
+        )
+        found = await self._guard.acall(context, f"no context was recalled for the session {key!r}")
+        if found is None or not found.text:
+            return SearchMemoryResponse()
+        entry = MemoryEntry(content=Content(parts=[Part(text=found.text)]))
+        return SearchMemoryResponse(memories=[entry])
 
     async def delete_memory(
         self, *, app_name: str, user_id: str, memory_id: str | None = None
@@ -136,6 +199,24 @@ class MnemeshMemoryService(BaseMemoryService):
 
     def _client_of(self, user_id: str) -> Client:
         return acting(self._client, None if user_id == self._team_user else user_id)
+
+
+def _key_of(app_name: str, session_id: str | None) -> str:
+    return session_key(f"{app_name}/{session_id or ''}")
+
+
+def _has_whole_history(run: ToolContext) -> bool:
+    """Whether the prompt has the session's earlier turns anyway."""
+    events = run.session.events
+    invocation = run.get_invocation_context()
+    if getattr(invocation.agent, "include_contents", None) != "default":
+        return False
+    if getattr(invocation.run_config, "get_session_config", None) is not None:
+        return False  # which loads only the latest events
+    if any(each.actions.compaction for each in events):
+        return False
+    # Without earlier events, stored turns are those of a session that a restart has lost.
+    return any(each.invocation_id != run.invocation_id for each in events)
 
 
 def _without_rewound(events: Sequence[Event]) -> list[Event]:
@@ -156,18 +237,21 @@ def _without_rewound(events: Sequence[Event]) -> list[Event]:
 
 
 def _text(content: Content | None) -> str:
-    parts = content.parts if content and content.parts else []
-    return "".join(part.text for part in parts if part.text and not part.thought)
+    """The words of all parts, with a space between two that would otherwise run together."""
+    joined = ""
+    for part in (content and content.parts) or ():
+        if part.text and not part.thought:
+            is_apart = not joined or joined[-1].isspace() or part.text[0].isspace()
+            joined += part.text if is_apart else f" {part.text}"
+    return joined
 
 
 def _turn(event: Event) -> dict[str, str]:
     role = "user" if event.author == "user" else "assistant"
-    return {
-        "role": role,
-        "name": event.author or role,
-        "content": spoken_text(_text(event.content), role),
-        "created_at": datetime.fromtimestamp(event.timestamp, UTC).isoformat(),
-    }
+    transcription = event.input_transcription or event.output_transcription  # of a live session
+    text = _text(event.content) or (transcription and transcription.text) or ""
+    said_at = datetime.fromtimestamp(event.timestamp, UTC)
+    return {**turn_of(role, text, event.author or role), "created_at": said_at.isoformat()}
 
 
 def _batches(turns: Sequence[dict[str, str]]) -> Iterator[list[Any]]:
@@ -210,4 +294,11 @@ def _user_of_run(runner: Runner, arguments: Mapping[str, Any]) -> str | None:
     return service._client.user_id if user_id == service._team_user else user_id
 
 
+@contextmanager
+def _preloading(tool: PreloadMemoryTool, *, tool_context: ToolContext, **_: Any) -> Iterator[None]:
+    with raising_caught_errors(), setting(_PRELOADING, tool_context):
+        yield
+
+
+enclose(PreloadMemoryTool, ["process_llm_request"], _preloading)
 pass_on_user(Runner, ("run_async", "run_live"), _user_of_run)  # which the other ways to run call

@@ -9,9 +9,11 @@ The documents are the memories that the client's agent may read, including those
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Any
 
 from mnemesh.adapters.common import acting, requires
+from mnemesh.adapters.outages import OutageGuard
 from mnemesh.client import BlockingClient, RecallFilters
 
 with requires("langchain-core"):
@@ -35,6 +37,8 @@ class MnemeshRetriever(BaseRetriever):
     filters: RecallFilters | dict[str, Any] | None = None
     user_id: str | None = None
     """The end user to search for. Without one here, `invoke` can name one."""
+    strict: bool = False
+    """Whether to raise while the node is down, instead of logging a warning and finding nothing."""
 
     async def _aget_relevant_documents(
         self, query: str, *, run_manager: AsyncCallbackManagerForRetrieverRun, **options: Any
@@ -55,7 +59,12 @@ class MnemeshRetriever(BaseRetriever):
     ) -> list[Document]:
         client = self.client if self.user_id is None else self.client.for_user(self.user_id)
         limit = self.k if k is None else k
-        answer = acting(client, user_id).recall(query, limit=limit, filters=self.filters)
+        answer = OutageGuard(client, strict=self.strict).call(
+            partial(acting(client, user_id).recall, query, limit=limit, filters=self.filters),
+            "no documents were recalled",
+        )
+        if answer is None:
+            return []
         return [
             Document(
                 id=hit.id,

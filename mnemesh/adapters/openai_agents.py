@@ -11,16 +11,21 @@ whole or not at all. A head with the field `entry` is a single entry, as earlier
 With `recall=True`, what the user and the assistant say is also stored as turns of a mnemesh
 session. The head then has the ids of each entry's turns, so that they go when the entry is popped.
 Inside a `mnemesh.conversation`, the turns are stored under its key, which the head then names too.
+
+A head with `replaces` hides all earlier ones, which are deleted afterwards. Their turns stay. If
+those are under a conversation's key, an item keeps their ids until the session is cleared.
 """
 
 from __future__ import annotations
 
 import json
 import uuid
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from hashlib import sha256
 from importlib.metadata import distributions
+from itertools import dropwhile
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from mnemesh.adapters.common import (
@@ -47,7 +52,7 @@ FORGOTTEN: Final = 200
 """Turns that are looked up and forgotten per call."""
 PART_CHARACTERS: Final = 128 << 10
 
-Place: TypeAlias = tuple[tuple[str, str], str]  # namespace and key
+Place: TypeAlias = tuple[tuple[str, ...], str]  # namespace and key
 
 
 class MnemeshSession:
@@ -87,6 +92,7 @@ class MnemeshSession:
             label = sha256(session_id.encode()).hexdigest()
         self._namespace = (ROOT, label)
         self._parts = (PARTS_ROOT, label)
+        self._replaced = (PARTS_ROOT, label, "replaced")
 
     @property
     def _client(self) -> Client:
@@ -115,21 +121,31 @@ class MnemeshSession:
         if not items:
             return
         write = uuid.uuid4().hex
-        pieces = [_pieces(entry) for entry in items]
-        await self._client.put_items(
-            self._draft((self._parts, f"{write}:{entry}:{part}"), {"text": text})
-            for entry, texts in enumerate(pieces)
-            for part, text in enumerate(texts)
-        )
-        head: dict[str, Any] = {"parts": [*map(len, pieces)]}
+        head: dict[str, Any] = {"parts": await self._put_parts(write, items)}
         if self._recall:
             key = key_for_turns(self.session_id)
             head["turns"] = [await self._store_turn(entry, key) for entry in items]
             if key != session_key(self.session_id):
                 head["conversation"] = key
-        await self._client.put_items([self._draft((self._namespace, write), head)])
-        if self._ttl_s is not None:
-            await self._refresh()
+        await self._put_head(write, head)
+
+    async def replace_items(self, items: list[Any]) -> None:
+        """Replace all entries at once, as a compaction does. No turn is forgotten or stored."""
+        old_heads = await self._heads(None)
+        old_entries = [each for head in reversed(old_heads) for each in self._entries(head)]
+        write = uuid.uuid4().hex
+        head: dict[str, Any] = {"parts": await self._put_parts(write, items), "replaces": True}
+        if any("turns" in each.value for each in old_heads):
+            head["turns"] = await self._turns_of_kept(items, old_entries)
+        if turn_ids := self._turns_in_conversations(old_heads):
+            await self._client.put_items([self._draft((self._replaced, write), {"ids": turn_ids})])
+        await self._put_head(write, head)
+        await self._delete_writes_before(write)
+
+    async def _atomic_replace_items(self, items: list[Any]) -> bool:
+        """The SDK's compaction calls this, if it exists, in place of `clear_session`."""
+        await self.replace_items(items)
+        return True
 
     async def pop_item(self) -> Any:
         """Remove and return the last entry; None without one."""
@@ -144,13 +160,18 @@ class MnemeshSession:
                 if found and await self._client.delete_items([first]):
                     await self._client.delete_items(others)
                     return found[0]
+            if "replaces" in heads[0].value:  # that call may have failed before its end
+                await self._delete_writes_before(heads[0].key)
             await self._client.delete_items([(self._namespace, heads[0].key)])
         return None
 
     async def clear_session(self) -> None:
         """Remove all entries."""
         heads = await self._heads(None)
-        await self._forget_turns_in_conversations(heads)
+        turn_ids = self._turns_in_conversations(heads)
+        for item in await self._client.search_items(self._replaced, limit=None, refresh_ttl=False):
+            turn_ids += item.value["ids"]
+        await self._forget_many(turn_ids)
         if self._recall or any("turns" in head.value for head in heads):
             with _unless_gone():
                 await self._client.api.forget_session(session_key(self.session_id))
@@ -167,7 +188,41 @@ class MnemeshSession:
             while found := await self._client.search_items(
                 namespace, limit=CLEARED, refresh_ttl=False
             ):
-                await self._client.delete_items([(namespace, item.key) for item in found])
+                await self._client.delete_items([(item.namespace, item.key) for item in found])
+
+    async def _put_parts(self, write: str, entries: Sequence[Any]) -> list[int]:
+        """Store the texts of entries; returns the number of parts of each."""
+        pieces = [_pieces(entry) for entry in entries]
+        await self._client.put_items(
+            self._draft((self._parts, f"{write}:{entry}:{part}"), {"text": text})
+            for entry, texts in enumerate(pieces)
+            for part, text in enumerate(texts)
+        )
+        return [*map(len, pieces)]
+
+    async def _put_head(self, write: str, head: dict[str, Any]) -> None:
+        await self._client.put_items([self._draft((self._namespace, write), head)])
+        if self._ttl_s is not None:
+            await self._refresh()
+
+    async def _delete_writes_before(self, write: str) -> None:
+        heads = await self._client.search_items(self._namespace, limit=None, refresh_ttl=False)
+        earlier = [*dropwhile(lambda head: head.key != write, heads)][1:]
+        entries = [entry for head in earlier for entry in self._entries(head)]
+        await self._client.delete_items([place for each in entries for place in each.places])
+        await self._client.delete_items([(self._namespace, head.key) for head in earlier])
+
+    async def _turns_of_kept(self, kept: Sequence[Any], old: Sequence[_Entry]) -> list[list[str]]:
+        """For each of `kept`, the turns of an old entry with the same words, the latest first."""
+        turns: dict[tuple[str, str], list[list[str]]] = defaultdict(list)
+        for entry, value in await self._read_each([each for each in old if each.turn_ids]):
+            turns[value["role"], _words(value)].append([*entry.turn_ids])
+        found = []
+        for value in reversed(kept):
+            words = _words(value)
+            unclaimed = turns[value["role"], words] if words else []
+            found.append(unclaimed.pop() if unclaimed else [])
+        return found[::-1]
 
     async def _store_turn(self, entry: Any, key: str) -> list[str]:
         """Store the words of an entry; returns the id of its turn, if it has one."""
@@ -189,15 +244,17 @@ class MnemeshSession:
             with _unless_gone():
                 await self._client.api.forget(id=turn_id)
 
-    async def _forget_turns_in_conversations(self, heads: Sequence[ItemRecord]) -> None:
-        """Forget them by id, since a conversation's key can also have other sessions' turns."""
-        ids = [
+    def _turns_in_conversations(self, heads: Sequence[ItemRecord]) -> list[str]:
+        """They are forgotten by id, since such a key can also have other sessions' turns."""
+        return [
             turn_id
             for head in heads
             if "conversation" in head.value
             for entry in self._entries(head)
             for turn_id in entry.turn_ids
         ]
+
+    async def _forget_many(self, ids: Sequence[str]) -> None:
         for first in range(0, len(ids), FORGOTTEN):
             stored = await self._client.get_many(ids[first : first + FORGOTTEN])
             if stored.memories:  # the others have expired, or were popped
@@ -208,7 +265,11 @@ class MnemeshSession:
 
     async def _heads(self, limit: int | None) -> Sequence[ItemRecord]:
         """The last writes, newest first."""
-        return await self._client.search_items(self._namespace, limit=limit, refresh_ttl=False)
+        heads = await self._client.search_items(self._namespace, limit=limit, refresh_ttl=False)
+        for count, head in enumerate(heads, 1):
+            if "replaces" in head.value:
+                return heads[:count]
+        return heads
 
     async def _refresh(self) -> None:
         await self._client.api.refresh_items([[*self._namespace], [*self._parts]])
@@ -227,11 +288,14 @@ class MnemeshSession:
 
     async def _read(self, entries: Sequence[_Entry]) -> list[Any]:
         """The values of entries, without those that were popped."""
+        return [value for _, value in await self._read_each(entries)]
+
+    async def _read_each(self, entries: Sequence[_Entry]) -> list[tuple[_Entry, Any]]:
         places = [place for each in entries if each.text is None for place in each.places]
         parts = await self._client.get_items(places, refresh_ttl=False)
         texts = {part.key: part.value["text"] for part in parts}
         return [
-            json.loads(each.text or "".join(texts[key] for _, key in each.places))
+            (each, json.loads(each.text or "".join(texts[key] for _, key in each.places)))
             for each in entries
             if each.text or all(key in texts for _, key in each.places)
         ]

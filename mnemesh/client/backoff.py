@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import math
 import random
+from contextvars import ContextVar
 from typing import Final
 
 MIN_PAUSE_S: Final = 0.05
 MAX_PAUSE_S: Final = 0.5
+RETRY_LIMIT_S: Final[ContextVar[float]] = ContextVar("mnemesh_retry_limit_s", default=math.inf)
+"""Shortens `connect_timeout_s` for the calls of a caller that can go on without the node."""
 
 
 class Backoff:

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 
 from mnemesh.client.attempts import Attempts, may_store
-from mnemesh.client.backoff import Backoff
+from mnemesh.client.backoff import RETRY_LIMIT_S, Backoff
 from mnemesh.client.blocking_socket import REQUEST_ID, BlockingSocket
 from mnemesh.client.connection import (
     Connection,
@@ -138,5 +138,6 @@ class _Call:
     def _backoff_from(self, outage_began: float) -> Backoff:
         """The call's backoff; `connect_timeout_s` counts from its first outage."""
         if self._backoff is None:
-            self._backoff = Backoff(outage_began + self._destination.timeout_s)
+            timeout_s = min(self._destination.timeout_s, RETRY_LIMIT_S.get())
+            self._backoff = Backoff(outage_began + timeout_s)
         return self._backoff

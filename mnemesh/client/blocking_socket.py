@@ -59,10 +59,14 @@ class BlockingSocket:
         """Introduce the client. With several addresses, the process must also be ready."""
         welcome = dialing.read_welcome(self._ask(hello))
         if self._has_failover:
-            dialing.check_ready(self._ask(dialing.ASK_READY))
+            self.check_ready()
         self._destination.greeted(self.address, welcome)
         self.version = welcome.version
         self._timeout_s = dialing.READY_S if self._has_failover else SILENCE_S
+
+    def check_ready(self) -> None:
+        """Raise ClientError unless the process serves, which includes its database."""
+        dialing.check_ready(self._ask(dialing.ASK_READY))
 
     def is_stale(self) -> bool:
         """Whether the node has closed this idle connection."""

@@ -21,7 +21,7 @@ from anyio import Event  # here, since anyio would import it during the first ca
 
 from mnemesh.client.address import NodeAddress
 from mnemesh.client.attempts import ENVELOPE_BYTES, Attempts, may_store
-from mnemesh.client.backoff import Backoff
+from mnemesh.client.backoff import RETRY_LIMIT_S, Backoff
 from mnemesh.client.dialing import (
     BROKEN,
     READ_BYTES,
@@ -266,8 +266,9 @@ class Connection:
         Raises Refused by the node, InvalidArgument for a field outside its limits, NodeUnavailable
         after the timeout, and Closed.
         """
-        backoff = Backoff(anyio.current_time() + self._timeout)
-        give_up_at = math.inf
+        began = anyio.current_time()
+        give_up_at = began + RETRY_LIMIT_S.get()
+        backoff = Backoff(min(began + self._timeout, give_up_at))
         attempts = Attempts()
         while True:
             reply = await self._once(make, is_repeatable, users, agent, give_up_at, attempts)
@@ -534,7 +535,7 @@ class Connection:
             self._send(state.request())
 
     def _fail_overdue(self, error: ClientError) -> None:
-        """Fail the requests that used up their time with refusals before the connection ended."""
+        """Fail the requests that have used up their own time, as with earlier refusals."""
         for number, pending in list(self._pending.items()):
             if pending.give_up_at < anyio.current_time():
                 del self._pending[number]

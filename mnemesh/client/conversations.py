@@ -73,7 +73,7 @@ def conversation(key: str | None = None, *, user_id: str | None = None) -> Itera
     if block is not None:
         acting_user(user_id)  # refuses another user than that of an outer block
     try:
-        with _set(_KEY, key or _KEY.get()), _set(BLOCK, block or BLOCK.get()):
+        with setting(_KEY, key or _KEY.get()), setting(BLOCK, block or BLOCK.get()):
             yield current_conversation()
     finally:
         if block is not None:
@@ -89,7 +89,7 @@ def without_user() -> Iterator[None]:
 
     A client from `for_user` keeps its user, and the conversation keeps its key.
     """
-    with _set(BLOCK, None), _set(_INHERITED, None):
+    with setting(BLOCK, None), setting(_INHERITED, None):
         yield
 
 
@@ -125,12 +125,13 @@ def default_user() -> str | None:
 @contextmanager
 def running_for(user_id: str | None) -> Iterator[None]:
     """Encloses an adapter's run, so that the adapters which it calls inherit its user, if any."""
-    with _set(_INHERITED, user_id or _INHERITED.get()):
+    with setting(_INHERITED, user_id or _INHERITED.get()):
         yield
 
 
 @contextmanager
-def _set(variable: ContextVar[T], value: T) -> Iterator[None]:
+def setting(variable: ContextVar[T], value: T) -> Iterator[None]:
+    """Within a `with` block, give a context variable this value."""
     token = variable.set(value)
     try:
         yield

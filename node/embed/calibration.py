@@ -14,7 +14,13 @@ import numpy as np
 import trio
 
 from gossip.cores.interests import Routine
-from node.embed.embedder import Embedder, EmbeddingFailed, EmbeddingUnavailable, Vectors
+from node.embed.embedder import (
+    Embedder,
+    EmbeddingFailed,
+    EmbeddingUnavailable,
+    TextsRefused,
+    Vectors,
+)
 from node.embed.prefixes import for_queries
 from storage.postgres.pool import Database
 from storage.rows.local import node_state
@@ -49,6 +55,8 @@ ALPHAS: Final = (0.3, 0.9)
 WANTED: Final = 0.7
 """Fraction of a subject's texts that must reach `tau` for an agent's interest in that subject."""
 TIMEOUT_S: Final = 20.0
+TRIMS: Final = 3
+"""How often a sample that the model refuses is tried again without its last character."""
 MEANING_SHARE: Final = 0.8
 """The weight of the cosine in a hit's relevance; the coverage of the words has the rest."""
 
@@ -83,7 +91,7 @@ async def stored_calibration(
     try:
         with trio.fail_after(TIMEOUT_S):
             made = await calibrate(embedder)
-    except (EmbeddingFailed, EmbeddingUnavailable, trio.TooSlowError) as error:
+    except (EmbeddingFailed, EmbeddingUnavailable, TextsRefused, trio.TooSlowError) as error:
         log.warning("the model is calibrated at the next start: %s", error)
         return Calibration()
     if stores:
@@ -97,8 +105,8 @@ async def calibrate(embedder: Embedder) -> Calibration:
     paragraphs = files("node.embed").joinpath(TEXTS).read_text("utf-8").split("\n\n")
     lines = [line.partition(" | ") for each in paragraphs for line in each.splitlines()]
     asked = {place: question for place, (_, _, question) in enumerate(lines) if question}
-    texts = await embedder.embed([text for text, _, _ in lines])
-    questions = await for_queries(embedder).embed([*asked.values()])
+    texts = await _embed_samples(embedder, [text for text, _, _ in lines])
+    questions = await _embed_samples(for_queries(embedder), [*asked.values()])
     subjects = texts.reshape(len(paragraphs), -1, embedder.dimension)
     cosines = questions @ texts.T
     answers = [*asked]
@@ -112,17 +120,30 @@ async def calibrate(embedder: Embedder) -> Calibration:
     floor = relevance(max(noise + spread * min(max(strength - SPREADS, 0.0), SPREADS), 0.0))
     return Calibration(
         round(cosine_weight(cosines, answers, strength), 2),
-        *thresholds(subjects, await embedder.embed([*SUBJECTS])),
+        *thresholds(subjects, await _embed_samples(embedder, [*SUBJECTS])),
         round(floor, 2),
         await _unread_scripts(embedder, noise + SPREADS * spread),
         await _routine(embedder, texts),
     )
 
 
+async def _embed_samples(embedder: Embedder, texts: list[str], trims: int = TRIMS) -> Vectors:
+    """A vector for each text. A model that fails on a text often takes a similar one."""
+    try:
+        return await embedder.embed(texts)
+    except TextsRefused as error:
+        if not trims:
+            raise
+        refused = [*error.reasons]
+        trimmed = [texts[at][:-1] for at in refused]
+        error.vectors[refused] = await _embed_samples(embedder, trimmed, trims - 1)
+        return error.vectors
+
+
 async def _routine(embedder: Embedder, ordinary: Vectors) -> Routine | None:
     """None if the model does not tell routine notes from the `ordinary` texts."""
     lines = files("node.embed").joinpath(ROUTINE_TEXTS).read_text("utf-8").splitlines()
-    notes = await embedder.embed(lines)
+    notes = await _embed_samples(embedder, lines)
     direction = notes.sum(axis=0) / max(float(np.linalg.norm(notes.sum(axis=0))), 1e-9)
     others = notes.sum(axis=0) - notes
     cosines = (others * notes).sum(axis=1) / np.maximum(np.linalg.norm(others, axis=1), 1e-9)
@@ -139,7 +160,8 @@ async def _routine(embedder: Embedder, ordinary: Vectors) -> Routine | None:
 async def _unread_scripts(embedder: Embedder, most: float) -> tuple[str, ...]:
     """The scripts whose unrelated texts have a mean cosine above `most`."""
     lines = files("node.embed").joinpath(SCRIPT_TEXTS).read_text("utf-8").splitlines()
-    vectors = await embedder.embed([text for line in lines for text in line.split(" | ")])
+    texts = [text for line in lines for text in line.split(" | ")]
+    vectors = await _embed_samples(embedder, texts)
     by_script = vectors.reshape(len(lines), -1, embedder.dimension)
     pairs = np.triu_indices(by_script.shape[1], 1)
     return tuple(

@@ -12,6 +12,7 @@ import trio
 from node.embed.embedder import (
     Embedder,
     EmbeddingUnavailable,
+    TextsRefused,
     Vectors,
 )
 from storage.errors import InvalidInput, MnemeshError
@@ -40,6 +41,9 @@ class MonitoredEmbedder:
         begun = time.perf_counter()
         try:
             vectors = await self.inner.embed(texts)
+        except TextsRefused:  # which only a working model does
+            self._succeeded(begun, len(texts))
+            raise
         except InvalidInput:
             raise
         except trio.Cancelled:  # the caller's deadline passed; `probe` finds out who was at fault
@@ -49,11 +53,14 @@ class MonitoredEmbedder:
             self._health.failed(TaskKind.EMBEDDER, TASK, error)
             raise
         if texts:
-            self._was_abandoned = False
-            self._health.succeeded(TaskKind.EMBEDDER, TASK)
-            if self.on_call is not None:
-                self.on_call(time.perf_counter() - begun, len(texts))
+            self._succeeded(begun, len(texts))
         return vectors
+
+    def _succeeded(self, begun: float, count: int) -> None:
+        self._was_abandoned = False
+        self._health.succeeded(TaskKind.EMBEDDER, TASK)
+        if self.on_call is not None:
+            self.on_call(time.perf_counter() - begun, count)
 
     async def probe(self) -> None:
         """Embed a fixed text if the last call failed or was abandoned.

@@ -11,6 +11,7 @@ import json
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
+from enum import Enum
 from pathlib import Path
 from typing import Any, Final
 
@@ -43,6 +44,8 @@ MAX_REQUESTS: Final = 8
 SHARED_CHARACTERS: Final = 32_000
 """The size of a shared request, so that a query does not wait for a large import."""
 RETRIES: Final = 3
+CONFIRMATIONS: Final = 2
+"""How often a text must fail again after the probe has worked, to rule out a passing fault."""
 BACKOFF_S: Final = 0.5
 MAX_WAIT_S: Final = 30.0
 SHORTEST_IF_TOO_LONG: Final = 32
@@ -56,6 +59,8 @@ _REFUSAL_STATUSES = frozenset({400, 413, 422})
 _TOO_LONG = re.compile(rb"token|length|too (?:large|long|big)|size", re.IGNORECASE)
 _REFUSAL_IN_DISGUISE = re.compile(rb"too (?:large|long)|context length|dimensions", re.IGNORECASE)
 """Marks a refusal with a retryable status: llama.cpp answers 500 to a text that is too long."""
+_NOT_A_NUMBER = re.compile(rb"\bNaN\b|unsupported value: [+-]Inf|not JSON compliant")
+"""How servers say that the model has computed a vector that JSON cannot hold."""
 _ERROR_BYTES = 4096  # of an error's body, searched for its reason
 _BYTES_PER_NUMBER = 32  # response size allowed per vector component
 _BYTES_PER_ANSWER = 1 << 16  # response size allowed in addition to the vectors
@@ -66,6 +71,9 @@ class RemoteEmbedder:
 
     Servers limit the texts and tokens of a request, and neither their limits nor their tokenizers
     are known here. So a refused batch is halved, and a refused text is sampled at half its length.
+
+    Some servers answer 500 to certain texts every time, and also when they are broken. A probe with
+    one harmless word tells the two apart: if it fails too, that is an outage.
 
     A request is retried up to three times after a timeout, a lost connection or a retryable status.
     The backoff doubles from 0.5 s, or follows `Retry-After`, up to 30 s.
@@ -109,37 +117,60 @@ class RemoteEmbedder:
     def _may_share(self, texts: list[str]) -> bool:
         return len(texts) <= self._batch_size and sum(map(len, texts)) <= SHARED_CHARACTERS
 
-    async def _embed_batch(self, batch: list[str]) -> list[Vectors | str]:
-        """For each text its vector, or why the server refuses it."""
+    async def _embed_batch(self, batch: list[str], is_part: bool = False) -> list[Vectors | str]:
+        """For each text its vector, or why the server refuses it.
+
+        A batch `is_part` of one that was refused by a working server.
+        """
         with_dimensions = self._takes_dimensions
         try:
-            return list(await self._request(batch, with_dimensions))
+            return list(await self._request(batch, with_dimensions, retries_500=not is_part))
         except _Refused as error:
             refusal = error
         half = len(batch) // 2
-        shortest = SHORTEST_IF_TOO_LONG if refusal.is_too_long else SHORTEST
-        is_final = not half and len(batch[0]) < 2 * shortest
-        if is_final or not self._has_answered:
+        is_final = not half and not refusal.may_shorten(batch[0])
+        may_be_outage = refusal.is_failure and not (is_part and half)
+        if is_final or may_be_outage or not self._has_answered:
             await self._probe()
         if with_dimensions != self._takes_dimensions:
             return await self._embed_batch(batch)
-        if is_final:
-            return [f"the embedding server refused this text with status {refusal.status}"]
         if half:
-            return await self._embed_batch(batch[:half]) + await self._embed_batch(batch[half:])
-        return await self._embed_batch([sample(batch[0], len(batch[0]) // 2)])
+            first = await self._embed_batch(batch[:half], is_part=True)
+            return first + await self._embed_batch(batch[half:], is_part=True)
+        if refusal.is_failure and (vector := await self._try_again(batch[0])) is not None:
+            return [vector]
+        if is_final:
+            return [refusal.reason]
+        return await self._embed_batch([sample(batch[0], len(batch[0]) // 2)], is_part=True)
+
+    async def _try_again(self, text: str) -> Vectors | None:
+        """The vector of a text on which the server has failed; None if it keeps failing."""
+        for _ in range(CONFIRMATIONS):
+            try:
+                vectors = await self._request([text], self._takes_dimensions, retries_500=False)
+            except _Refused:
+                continue
+            return vectors.reshape(self.dimension)
+        return None
 
     async def _probe(self) -> None:
-        """Raise EmbeddingFailed if the server refuses every text, not just those of a request.
+        """Raise EmbeddingFailed or EmbeddingUnavailable if the server takes no text at all.
 
         Also finds out whether it takes `dimensions`, which models of a fixed size refuse.
         """
         status = 0
         for with_dimensions in (self._takes_dimensions, not self._takes_dimensions):
             try:
-                await self._request([PROBE], with_dimensions)
+                await self._request([PROBE], with_dimensions, retries_500=False)
             except _Refused as refusal:
                 status = refusal.status
+                if status == 500 and refusal.is_failure:
+                    raise EmbeddingUnavailable("the embedding server answered 500") from refusal
+                if refusal.cause is _Cause.NO_VECTOR:
+                    raise EmbeddingFailed(
+                        "the embedding server's model computes no usable vector even for one "
+                        "short word; check embedding.model"
+                    ) from refusal
             else:
                 self._takes_dimensions = with_dimensions
                 return
@@ -148,7 +179,9 @@ class RemoteEmbedder:
             "and embedding.base_url"
         )
 
-    async def _request(self, batch: list[str], with_dimensions: bool) -> Vectors:
+    async def _request(
+        self, batch: list[str], with_dimensions: bool, *, retries_500: bool
+    ) -> Vectors:
         body: dict[str, Any] = {"model": self._model, "input": batch, "encoding_format": "float"}
         if with_dimensions:
             body["dimensions"] = self.dimension
@@ -157,7 +190,10 @@ class RemoteEmbedder:
             try:
                 vectors = self._vectors(await self._post(body, len(batch)), len(batch))
             except _RetryableFailure as busy:
-                if attempt == RETRIES:
+                is_last = attempt == RETRIES
+                if busy.status == 500 and (is_last or not retries_500):
+                    raise _Refused(500, _Cause.INTERNAL_ERROR) from busy
+                if is_last:
                     raise EmbeddingUnavailable(f"the embedding server {busy.why}") from busy
                 wait = BACKOFF_S * 2**attempt if busy.wait_s is None else busy.wait_s
             else:
@@ -197,13 +233,15 @@ class RemoteEmbedder:
 
     def _vectors(self, answer: bytes, count: int) -> Vectors:
         try:
-            rows: list[Any] = [None] * count
+            rows: dict[int, Any] = {}
             entries = json.loads(answer)["data"]
             if len(entries) != count:
                 raise EmbeddingFailed(f"the server sent {len(entries)} vectors for {count} texts")
             for at, entry in enumerate(entries):
                 rows[_index(entry.get("index", at), count)] = entry["embedding"]
-            raw = np.asarray(rows, np.float64)
+            if any(rows[at] in (None, []) for at in range(count)):
+                raise _Refused(200, _Cause.NO_VECTOR)
+            raw = np.asarray([rows[at] for at in range(count)], np.float64)  # null becomes NaN
         except (
             ValueError,
             TypeError,
@@ -218,31 +256,65 @@ class RemoteEmbedder:
                 f"the embedding server sent {raw.shape[1]} dimensions, but embedding.dimensions is "
                 f"{self.dimension}"
             )
+        if raw.ndim == 2 and not (np.isfinite(raw).all() and raw.any(axis=1).all()):
+            raise _Refused(200, _Cause.NO_VECTOR)
         return unit_rows(raw, (count, self.dimension))
 
 
 class _RetryableFailure(Exception):
-    def __init__(self, why: str, wait_s: float | None) -> None:
+    def __init__(self, why: str, wait_s: float | None, status: int | None = None) -> None:
         super().__init__(why)
         self.why = why
         self.wait_s = wait_s
+        self.status = status
+
+
+class _Cause(Enum):
+    """Why a request was refused, as the end of a sentence."""
+
+    UNKNOWN = ""
+    TOO_LONG = ", saying that it is too long"
+    NO_VECTOR = ", because its model computes NaN or an empty vector for it; reword the text"
+    INTERNAL_ERROR = " each time, although it embeds other texts; reword the text"
 
 
 class _Refused(Exception):
     """The server will not take this request, but might take a smaller one."""
 
-    def __init__(self, status: int, is_too_long: bool) -> None:
+    def __init__(self, status: int, cause: _Cause) -> None:
         super().__init__(status)
         self.status = status
-        self.is_too_long = is_too_long
+        self.cause = cause
+
+    @property
+    def is_failure(self) -> bool:
+        """Whether the server tried and failed, as a broken one does with any text."""
+        return self.cause in (_Cause.NO_VECTOR, _Cause.INTERNAL_ERROR)
+
+    @property
+    def reason(self) -> str:
+        """What to tell the author of a text that was refused alone."""
+        status = "" if self.status == 200 else f" with status {self.status}"
+        return f"the embedding server refused this text{status}{self.cause.value}"
+
+    def may_shorten(self, text: str) -> bool:
+        """Whether the length of the text may be the cause."""
+        shortest = SHORTEST_IF_TOO_LONG if self.cause is _Cause.TOO_LONG else SHORTEST
+        return self.cause is not _Cause.NO_VECTOR and len(text) >= 2 * shortest
 
 
 def _error_of(response: httpx.Response, body: bytes) -> Exception:
     status = response.status_code
-    if status in _REFUSAL_STATUSES or (status in (429, 500) and _REFUSAL_IN_DISGUISE.search(body)):
-        return _Refused(status, status == 413 or _TOO_LONG.search(body) is not None)
+    is_in_disguise = status in (429, 500) and _REFUSAL_IN_DISGUISE.search(body) is not None
+    is_refusal = status in _REFUSAL_STATUSES or is_in_disguise
+    if status == 413 or (is_refusal and _TOO_LONG.search(body)):
+        return _Refused(status, _Cause.TOO_LONG)
+    if (is_refusal or status == 500) and _NOT_A_NUMBER.search(body):
+        return _Refused(status, _Cause.NO_VECTOR)
+    if is_refusal:
+        return _Refused(status, _Cause.UNKNOWN)
     if status in _RETRY_STATUSES:
-        return _RetryableFailure(f"answered {status}", retry_after(response))
+        return _RetryableFailure(f"answered {status}", retry_after(response), status)
     if status in (401, 403):
         return EmbeddingFailed("the embedding server refused the API key")
     if status == 407:

@@ -10,6 +10,7 @@ any member push agents onto another.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
@@ -21,6 +22,7 @@ from numpy.typing import NDArray
 
 from erasure import tombstone
 from node.agents.directory import DEFAULT_AGENT
+from node.embed.embedder import embed_each
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
 from storage.content import check_text
@@ -58,6 +60,8 @@ from storage.rows.memory.new_memories import SourceState
 from storage.rows.mesh import deliveries, registry, withdrawals
 from storage.rows.privacy import restrictions
 from storage.user_scope import scopes_of_user
+
+log = logging.getLogger(__name__)
 
 PAGE = 200
 """Memories that are read or changed in one transaction."""
@@ -158,12 +162,17 @@ async def take_memories(
     Call it before `adopt_agent`. Lines of the export file that are not memories of the agent are
     refused; up-to-date, tombstoned and erased ones are skipped. Raises Conflict as `adopt_agent`,
     and when a legal hold keeps another text of a memory.
+
+    A text that the model refuses is stored without a vector, since its old home has given it up.
     """
     given = [each for line in lines if (each := _read(agent_id, line)) is not None]
     if not given:
         return 0, len(lines)
     _check_clock(context, max(each.memory.hlc for each in given))
-    vectors = await context.embedder.embed([each.memory.searched_text or "-" for each in given])
+    texts = {at: text for at, each in enumerate(given) if (text := each.memory.searched_text)}
+    vectors, errors = await embed_each(context.embedder, texts)
+    for at, error in errors.items():
+        log.warning("memory %s arrives without a vector: %s", id_text(given[at].memory.id), error)
     stored = await context.publisher.commit(_store, context, agent_id, given, vectors)
     return len(stored), len(lines) - len(given)
 
@@ -191,14 +200,15 @@ async def _store(
     context: IndexContext,
     agent_id: AgentId,
     given: Sequence[MovedMemory],
-    vectors: NDArray[np.float32],
+    vectors: Mapping[int, NDArray[np.float32]],
 ) -> list[Memory]:
     own = context.node.node_id
     ids = [each.memory.id for each in given]
     known = {row.id: row for row in await memories.by_ids(tx, ids, lock=True)}
     ended = await _ended(tx, context, agent_id, given)
     stored: list[Memory] = []
-    for each, vector in zip(given, vectors, strict=True):
+    for at, each in enumerate(given):
+        vector = vectors.get(at)
         memory = replace(each.memory, origin_node=own)
         old = known.get(memory.id)
         # The newest version known here, stored or withdrawn (no longer shared).
@@ -209,7 +219,7 @@ async def _store(
             continue
         if not await (memories.insert(tx, memory) if old is None else _replace(tx, old, memory)):
             continue
-        if memory.searched_text:
+        if vector is not None:
             await memories.insert_vector(tx, memory, context.embedder.model_id, vector)
         if each.source is not None:
             await new_memories.set_source_states(tx, {memory.id: each.source})
@@ -223,8 +233,10 @@ async def _store(
         stored.append(memory)
         if memory.deleted_at is not None:
             tx.changes.hide([memory.id], Cause.UNKNOWN)
-        elif memory.searched_text:
+        elif vector is not None:
             tx.changes.received.append(Version(memory, vector))
+        elif old is not None:  # the indexes still have the text that was replaced
+            tx.changes.revise(memory, None)
     await moved_state.complete_arrived(tx, [memory.id for memory in stored])
     revisions.log_arrived(tx, stored)
     return stored

@@ -6,7 +6,7 @@ import json
 import ssl
 import threading
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -15,6 +15,9 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from node.embed.remote import RemoteEmbedder, open_remote
+
+NAN = (500, "failed to encode response: json: unsupported value: NaN")
+"""What Ollama answers to certain texts."""
 
 
 class Request(NamedTuple):
@@ -37,6 +40,8 @@ class EmbeddingServer:
     status: int = 400  # of a request beyond a limit
     message: str = "the maximum context length is exceeded"
     forbidden: str | None = None  # a word that its content filter refuses
+    fails_on: Callable[[str], bool] = lambda _: False
+    failure: tuple[int, object] = NAN  # the status and message for such a text, or 200 and its row
     url: str = ""
     requests: list[Request] = field(default_factory=list)
 
@@ -61,6 +66,12 @@ class EmbeddingServer:
             return self.status, {"error": self.message}
         size = body.get("dimensions", self.dimension)
         data = [{"index": at, "embedding": vector_of(text, size)} for at, text in enumerate(texts)]
+        status, fault = self.failure
+        for text, entry in zip(texts, data, strict=True):
+            if self.fails_on(text):
+                if status != 200:
+                    return status, {"error": {"message": fault}}
+                entry["embedding"] = fault
         return 200, {"data": data}
 
 

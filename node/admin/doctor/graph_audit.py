@@ -19,6 +19,7 @@ import trio
 from numpy.typing import NDArray
 
 from node.admin.doctor import cold_audit
+from node.embed.embedder import embed_each
 from node.index.context import IndexContext
 from storage.model import Memory, MemoryId, Resident, id_text
 from storage.postgres.pool import Tx
@@ -295,13 +296,11 @@ async def _repair(context: IndexContext, found: _Findings) -> None:
 
 
 async def _embed(context: IndexContext, ids: Sequence[MemoryId]) -> None:
+    """Add the missing vectors. A memory whose text the model refuses stays a finding."""
     rows = await context.db.read(memories.by_ids, ids)
-    vectors = await context.embedder.embed([row.searched_text for row in rows])
-    await context.db.transact(
-        _add_vectors,
-        context.residency.model,
-        dict(zip((row.id for row in rows), zip(rows, vectors, strict=True), strict=True)),
-    )
+    vectors, _ = await embed_each(context.embedder, {row.id: row.searched_text for row in rows})
+    made = {row.id: (row, vectors[row.id]) for row in rows if row.id in vectors}
+    await context.db.transact(_add_vectors, context.residency.model, made)
 
 
 async def _add_vectors(

@@ -99,10 +99,10 @@ async def put(
         )
         for place, draft in given.items()
     }
-    if shared:
-        await _write_shared(context, agent, made)
-    else:
-        await _write(context, agent, made)
+    write = _write_shared if shared else _write
+    refused = await write(context, agent, made)
+    if refused:
+        raise next(iter(refused.values()))
     return len(made)
 
 
@@ -130,13 +130,15 @@ def _options(item: NewItem, stamp: Hlc | None) -> str | None:
 
 async def _write_shared(
     context: WriteContext, agent: AgentProfile, made: Mapping[Place, Draft]
-) -> None:
-    await _write(context, agent, made)
+) -> dict[Place, InvalidInput]:
+    refused = await _write(context, agent, made)
+    made = {place: draft for place, draft in made.items() if place not in refused}
     # A colleague's earlier write may have deleted the agent's row just before it was replaced.
     stored = await _own_rows(context, agent, made)
     if lost := {place: draft for place, draft in made.items() if place not in stored}:
-        await _write(context, agent, lost)
+        refused |= await _write(context, agent, lost)
     await outdated.settle(context, made)
+    return refused
 
 
 async def _own_rows(
@@ -146,25 +148,29 @@ async def _own_rows(
     return {_key_of(item): item.memory for item in found}
 
 
-async def _write(context: WriteContext, agent: AgentProfile, made: Mapping[Place, Draft]) -> None:
+async def _write(
+    context: WriteContext, agent: AgentProfile, made: Mapping[Place, Draft]
+) -> dict[Place, InvalidInput]:
+    """Store the items; returns the errors of those that are refused, which hold up no other."""
     known = await _own_rows(context, agent, made)
-    new = list[Draft]()
-    again = list[tuple[Memory, Draft]]()
-    for place, draft in made.items():
-        if place in known:
-            again.append((known[place], draft))
-        else:
-            new.append(draft)
-    for result in await remember_each(context, new) if new else ():
-        if isinstance(result, Exception):
+    new = {place: draft for place, draft in made.items() if place not in known}
+    again = [place for place in made if place in known]
+    refused: dict[Place, InvalidInput] = {}
+    results = await remember_each(context, [*new.values()]) if new else []
+    for place, result in zip(new, results, strict=True):
+        if isinstance(result, InvalidInput):
+            refused[place] = result
+        elif isinstance(result, Exception):
             raise result
-    if again:
-        prepared, refused = await prepare(context, [draft for _, draft in again])
-        for error in refused.values():
-            raise error
-        if any(draft.seen is not None for _, draft in again):
+    if not again:
+        return refused
+    prepared, errors = await prepare(context, [made[place] for place in again])
+    refused |= {again[at]: error for at, error in errors.items()}
+    if prepared:
+        if any(made[place].seen is not None for place in again):
             await context.db.read_committed(check_written, context, list(prepared.values()))
-        await replace_items(context, [(again[at][0], draft) for at, draft in prepared.items()])
+        await replace_items(context, [(known[again[at]], draft) for at, draft in prepared.items()])
+    return refused
 
 
 async def get(

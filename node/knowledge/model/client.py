@@ -2,6 +2,9 @@
 
 Compatible servers differ in the parameters that they take. A request begins with the strictest
 form, and whatever a server objects to is relaxed and remembered.
+
+Ollama lets a model think unless the request has `reasoning_effort`, which other servers refuse. So
+that parameter is sent only after the server has shown reasoning in an answer that was cut off.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -20,6 +24,7 @@ from node.config.sections import LanguageModelSection
 from node.embed.connection import certificate_problem, endpoint, new_client, read_body, retry_after
 from node.knowledge.model.errors import (
     BadAnswer,
+    CutOff,
     ModelGaveUp,
     ModelMisconfigured,
     ModelUnavailable,
@@ -49,6 +54,16 @@ _ABOUT_OUTPUT: Final = re.compile(
     rb"failed[ _]generation|failed to generate|generated json|json_validate|output_parse|"
     rb"(?:model(?:'s)?|invalid) (?:output|generated)"
 )
+_LIMIT: Final = rb"(?:max[ _](?:completion[ _]|output[ _])?tokens|output (?:token )?limit)"
+_ABOUT_USED_UP_LIMIT: Final = re.compile(
+    _LIMIT + rb"[^.]{0,30}(?:reached|exhausted|used up)|"
+    rb"(?:reached|higher|increase|raise) (?:the )?\W?" + _LIMIT
+)
+_GENERATION_CUT_OFF: Final = re.compile(rb'"failed_generation":\s*"max completion tokens reached')
+"""Groq says this in the field that otherwise quotes the model."""
+_CUT_OFF_REASONS: Final = ("length", "model_length", "max_tokens", "max_output_tokens")
+_NEXT_EFFORT: Final[Mapping[str | None, str]] = {None: "none", "none": "low"}
+"""The values of `reasoning_effort` to try. Some models, such as gpt-oss, cannot stop thinking."""
 _OWN_FIELDS: Final = ("error", "errors", "message", "msg", "detail", "code", "type", "param")
 """The fields of an error in which servers speak for themselves; others quote input or output."""
 _SETTING_FAULTS: Final = (
@@ -74,6 +89,9 @@ class Completion(NamedTuple):
     tokens: int | None
     fault: BadAnswer | None = None
     """Why the server says that the answer is incomplete."""
+    has_reasoning: bool = False
+    should_repeat: bool = False
+    """Whether the dialect was changed so that a new request may succeed."""
 
 
 @dataclass(slots=True)
@@ -83,6 +101,24 @@ class Dialect:
     response_format: str | None = "json_schema"
     limit: str = "max_tokens"
     has_temperature: bool = True
+    effort: str | None = None
+    is_effort_on_trial: bool = False
+    """Whether the server has yet to answer a request with this `effort`."""
+    takes_effort: bool = True
+
+    def think_less(self) -> bool:
+        """Go on to the next value of `reasoning_effort`; False if there is none."""
+        if not self.takes_effort or self.effort not in _NEXT_EFFORT:
+            return False
+        self.effort = _NEXT_EFFORT[self.effort]
+        self.is_effort_on_trial = True
+        return True
+
+    def give_up_effort(self) -> None:
+        """Replace a value of `reasoning_effort` that was refused, or stop sending one."""
+        if not self.think_less():
+            self.effort = None
+            self.takes_effort = self.is_effort_on_trial = False
 
     def relax(self, complaint: bytes) -> bool:
         """Give up the parameter that an error names; False if it names none."""
@@ -108,6 +144,8 @@ class Dialect:
         }
         if self.has_temperature:
             body["temperature"] = 0
+        if self.effort:
+            body["reasoning_effort"] = self.effort
         if self.response_format:
             body["response_format"] = {"type": self.response_format}
         if self.response_format == "json_schema":
@@ -127,18 +165,35 @@ async def complete(
 
     Raises ModelUnavailable, ModelGaveUp and BadAnswer.
     """
+    effort = dialect.effort
     response, body = await _post(settings, environ, dialect.body(settings, task, text))
     status = response.status_code
+    is_effort_current = effort == dialect.effort  # a concurrent request may have changed it
     if status == 200:
-        return _completion(body)
+        done = _completion(body, settings.max_output_tokens)
+        if is_effort_current:
+            dialect.is_effort_on_trial = False
+        if done.has_reasoning and isinstance(done.fault, CutOff):
+            return done._replace(should_repeat=not is_effort_current or dialect.think_less())
+        return done
+    sent = text.lower().encode()
+    complaint = _complaint(body)
+    if status in (400, 422, 500):
+        if _says(_ABOUT_USED_UP_LIMIT, complaint, sent) or _GENERATION_CUT_OFF.search(body):
+            raise CutOff(settings.max_output_tokens)
+        # Not every server names the parameter that it objects to.
+        is_about_effort = dialect.is_effort_on_trial or b"reasoning_effort" in complaint
+        if effort and is_about_effort:
+            if is_effort_current:
+                dialect.give_up_effort()
+            return None
     if status in _REFUSALS:
-        complaint = _complaint(body)
         if _ABOUT_OUTPUT.search(complaint) or b'"failed_generation"' in body:
             raise BadAnswer("the language model's server refused the model's own answer")
         is_about_form = not (_ABOUT_KEY.search(complaint) or _ABOUT_FILTER.search(complaint))
         if status != 403 and is_about_form and dialect.relax(complaint):
             return None
-        raise _refusal(status, complaint, text.lower().encode())
+        raise _refusal(status, complaint, sent)
     if status == 401:
         raise ModelMisconfigured(BAD_KEY)
     if status == 402 or (status == 429 and b"insufficient_quota" in body):
@@ -194,16 +249,18 @@ def _complaint(body: bytes) -> bytes:
         return body.lower()
 
 
+def _says(pattern: re.Pattern[bytes], complaint: bytes, sent: bytes) -> bool:
+    """Whether an error has such words. It may quote the text `sent`, whose words prove nothing."""
+    return any(found not in sent for found in pattern.findall(complaint))
+
+
 def _refusal(status: int, complaint: bytes, sent: bytes) -> Unavailable:
     """The error for a refused request. Servers give most causes the same status.
 
-    A message may quote the text or the model's answer. So words of the text `sent` prove nothing,
-    and even a fault that looks like one of the settings may be that of this text alone.
+    A message may quote the model's answer, so even a fault that looks like one of the settings may
+    be that of this text alone.
     """
-
-    def says(pattern: re.Pattern[bytes]) -> bool:
-        return any(found not in sent for found in pattern.findall(complaint))
-
+    says = partial(_says, complaint=complaint, sent=sent)
     if says(_ABOUT_FILTER):
         return BadAnswer(DECLINED)
     if says(_ABOUT_KEY):
@@ -222,26 +279,30 @@ def _refusal(status: int, complaint: bytes, sent: bytes) -> Unavailable:
     )
 
 
-def _completion(body: bytes) -> Completion:
+def _completion(body: bytes, limit: int) -> Completion:
     try:
         found = json.loads(body)
         choice = found["choices"][0]
-        message, reason = choice["message"], choice.get("finish_reason")
-        text, has_declined = _text_of(message.get("content")), _has_declined(message)
-        tokens = (found.get("usage") or {}).get("total_tokens")
+        reason = str(choice.get("finish_reason")).lower()
+        is_cut_off = reason in _CUT_OFF_REASONS
+        message = (choice.get("message") or {}) if is_cut_off else choice["message"]
+        text = _text_of(message.get("content"))
+        has_declined = _has_declined(message)
+        has_reasoning = bool(message.get("reasoning") or message.get("reasoning_content"))
+        usage = found.get("usage") or {}
+        tokens = usage.get("total_tokens")
+        written = usage.get("completion_tokens")
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
         raise UnclearFault(
             f"the language model's response is no chat completion; check {SECTION}.base_url"
         ) from None
-    fault: UnclearFault | BadAnswer | None = None
-    if reason == "length":
-        fault = UnclearFault(
-            f"the language model's answer was cut off; raise {SECTION}.max_output_tokens, "
-            "or the context length on its server"
-        )
+    fault: BadAnswer | None = None
+    if is_cut_off or (isinstance(written, int) and written >= limit):
+        fault = CutOff(limit)
     elif has_declined or reason in ("content_filter", "refusal"):
         fault = BadAnswer(DECLINED)
-    return Completion(text, tokens if isinstance(tokens, int) and tokens > 0 else None, fault)
+    spent = tokens if isinstance(tokens, int) and tokens > 0 else None
+    return Completion(text, spent, fault, has_reasoning)
 
 
 def _text_of(content: object) -> str:

@@ -35,6 +35,17 @@ class UnclearFault(BadAnswer):
     """A failure that either this request's text or a setting can cause."""
 
 
+class CutOff(UnclearFault):
+    """The language model has used up `max_output_tokens`, with its reasoning or its answer."""
+
+    def __init__(self, limit: int) -> None:
+        super().__init__(
+            "the language model's answer was cut off; raise language_model.max_output_tokens, "
+            "which includes its reasoning, or the context length on its server"
+        )
+        self.limit = limit
+
+
 class BudgetSpent(Unavailable):
     """Today's `language_model.daily_tokens` do not cover the request."""
 

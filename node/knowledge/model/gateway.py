@@ -17,7 +17,13 @@ import trio
 from mnemesh.scrub import scrub
 from node.config.secret_store import with_secret
 from node.config.sections import LanguageModelSection
-from node.knowledge.model.errors import BadAnswer, BudgetSpent, ModelGaveUp, ModelUnavailable
+from node.knowledge.model.errors import (
+    BadAnswer,
+    BudgetSpent,
+    CutOff,
+    ModelGaveUp,
+    ModelUnavailable,
+)
 from node.knowledge.model.prompt import Answer, Task, known_label
 from node.memory.context import WriteContext
 from storage.errors import Conflict, InvalidInput
@@ -52,7 +58,8 @@ class LanguageModel:
         self.has_answered = False
         """Set by each usable answer; the worker clears it."""
         self._secrets = secrets
-        self._dialects: dict[tuple[str | None, str | None], Dialect] = {}
+        self._dialects: dict[tuple[str | None, str | None, int], Dialect] = {}
+        """By server, model and limit of output tokens: a new limit lets a model think again."""
 
     def sendable(self) -> Sendable:
         """Which memories the settings allow to send now."""
@@ -101,7 +108,8 @@ class LanguageModel:
         while True:
             settings = self.settings()
             day = self.context.now().date()
-            dialect = self._dialects.setdefault((settings.base_url, settings.model), Dialect())
+            key = (settings.base_url, settings.model, settings.max_output_tokens)
+            dialect = self._dialects.setdefault(key, Dialect())
             environ = await trio.to_thread.run_sync(
                 with_secret, os.environ, settings.api_key_env, self._secrets
             )
@@ -110,12 +118,12 @@ class LanguageModel:
             try:
                 done = await complete(settings, environ, dialect, task, text)
             except (ModelUnavailable, BadAnswer) as error:
-                if not isinstance(error, ModelGaveUp):  # which may have been billed
+                if not isinstance(error, ModelGaveUp | CutOff):  # which may have been billed
                     await db.transact(providers.spend_tokens, day, -reserved)
                 raise
             used = 0 if done is None else done.tokens or size + len(done.text) // BYTES_PER_TOKEN
             await db.transact(providers.spend_tokens, day, used - reserved)
-            if done is not None:
+            if done is not None and not done.should_repeat:
                 return self._parsed(task, done)
 
     def _parsed(self, task: Task, done: Completion) -> Answer:

@@ -5,6 +5,7 @@ the transaction that stores its proposals. An outage or a spent budget therefore
 After an unusable answer a text is tried again alone and in smaller passages; after the third, the
 rules extract it and the job stays for `mnemesh pipeline retry`. A failure that a setting may cause
 counts against a text only if the model answered the request before, so no job is lost to one.
+A job that was given up because its answer was cut off starts again when the limit is raised.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from node.knowledge.model import synthesis
 from node.knowledge.model.errors import (
     BadAnswer,
     BudgetSpent,
+    CutOff,
     ModelGaveUp,
     ModelMisconfigured,
     ModelUnavailable,
@@ -82,6 +84,8 @@ class ModelWorker:
         self._wait = FIRST_WAIT
         self._has_bad_answer = False
         """Whether the last answer was unusable, which is reported until a better one comes."""
+        self._revived_for: int | None = None
+        """The `max_output_tokens` for which jobs that were cut off have been queued again."""
 
     def configure(self, settings: LanguageModelSection) -> None:
         """Follow a reload. Texts that were stored while the model was off are not extracted."""
@@ -126,6 +130,7 @@ class ModelWorker:
             health.succeeded(TaskKind.WORKER, TASK)
             return
         await self._enqueue(self._on_since)
+        await self._revive_cut_off()
         if context.now() < self._paused_until:
             return
         try:
@@ -165,6 +170,12 @@ class ModelWorker:
         await self._context.db.transact(work)
         self._may_resume = self._on_since == on_since
         self._is_reset = False
+
+    async def _revive_cut_off(self) -> None:
+        limit = self.model.settings().max_output_tokens
+        if limit != self._revived_for:
+            await self._context.db.transact(model_jobs.revive_cut_off, limit)
+            self._revived_for = limit
 
     async def _next_job(self) -> bool:
         """Work on the oldest job and those that can share its request; False if there is none."""
@@ -253,7 +264,9 @@ class ModelWorker:
         self, agent: AgentProfile, jobs: Sequence[Job], first: Memory, error: MnemeshError
     ) -> None:
         context = self._context
-        await context.db.transact(model_jobs.fail, jobs, ATTEMPTS, error.code, context.now())
+        cut_off_at = error.limit if isinstance(error, CutOff) else None
+        now = context.now()
+        await context.db.transact(model_jobs.fail, jobs, ATTEMPTS, error.code, now, cut_off_at)
         is_last = jobs[0].kind == EXTRACT and jobs[0].attempts + 1 >= ATTEMPTS
         if is_last and isinstance(error, BadAnswer):
             facts: list[SourcedFact] = await trio.to_thread.run_sync(by_rules, [first])

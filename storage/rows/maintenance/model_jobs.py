@@ -88,9 +88,27 @@ async def postpone(tx: Tx, jobs: Sequence[Job], now: datetime) -> None:
     await tx.execute(SQL.postpone, ids=[each.id for each in jobs], now=now)
 
 
-async def fail(tx: Tx, jobs: Sequence[Job], attempts: int, error: str, now: datetime) -> None:
-    """Count a failure; after `attempts` of them a job is dead."""
-    await tx.execute(SQL.fail, ids=[x.id for x in jobs], attempts=attempts, error=error, now=now)
+async def fail(
+    tx: Tx,
+    jobs: Sequence[Job],
+    attempts: int,
+    error: str,
+    now: datetime,
+    cut_off_at: int | None = None,
+) -> None:
+    """Count a failure; after `attempts` of them a job is dead.
+
+    `cut_off_at` is the limit of output tokens, if the answer has used it up.
+    """
+    ids = [each.id for each in jobs]
+    await tx.execute(
+        SQL.fail, ids=ids, attempts=attempts, error=error, now=now, cut_off_at=cut_off_at
+    )
+
+
+async def revive_cut_off(tx: Tx, limit: int) -> None:
+    """Queue the dead jobs again whose last answer was cut off at fewer tokens than `limit`."""
+    await tx.execute(SQL.revive_cut_off, limit=limit)
 
 
 async def waiting(tx: Tx) -> int:

@@ -1,5 +1,6 @@
 -- The language model's jobs. A payload has the history row that caused the job (`event`), the
--- characters that are done (`start`), and the number of `timeouts`.
+-- characters that are done (`start`), the number of `timeouts`, and the limit of output tokens
+-- that the last answer has used up (`cut_off_at`).
 
 -- name: enqueue
 -- Add a job for each text that was stored since a time; an edit starts its job again.
@@ -58,8 +59,13 @@ WHERE id = ANY (:ids::bigint[]);
 -- Count a failure; jobs that used up their attempts become dead.
 UPDATE memory_jobs
 SET attempts = attempts + 1, status = CASE WHEN attempts + 1 >= :attempts THEN 'dead' ELSE 'pending' END,
-    failed_at = :now, payload = payload || jsonb_build_object('error', :error::text)
+    failed_at = :now, payload = payload || jsonb_build_object('error', :error::text, 'cut_off_at', :cut_off_at::integer)
 WHERE id = ANY (:ids::bigint[]);
+
+-- name: revive_cut_off
+-- Queue the dead jobs again whose last answer was cut off at a lower limit.
+UPDATE memory_jobs SET status = 'pending', attempts = 0, failed_at = NULL, payload = payload - 'timeouts'
+WHERE status = 'dead' AND (payload->>'cut_off_at')::integer < :limit;
 
 -- name: waiting
 -- The number of pending jobs.

@@ -218,6 +218,7 @@ class _Reading:
                 yield SkippedFile(name, found.reason)
             else:
                 yield ImportFault(f"{name}{found.at}", found.error)
+        file.note_missing_side(file.sides)
         for text, (at, count) in file.notes.items():
             self.findings.note(text, f"{name}{at}", count)
         if is_complete:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from mnemesh.scrub import without_context
@@ -19,7 +19,8 @@ from node.importing.parsers.record import (
     read_record,
     text_in,
 )
-from node.importing.parsers.sides import Sides
+from node.importing.parsers.sides import Content, Sides
+from node.importing.parsers.textless import content_of
 
 NO_TEXT: Final = "left out: notices, tool calls, attachments and other messages without text"
 _ID: Final = ("id", "uuid", "message_id", "event_id", "ID", "ts")
@@ -27,6 +28,22 @@ _READ: Final = frozenset(
     {*TEXT, *SPEAKER, *TIME, *RESTRICTING, "tags", "importance", "pinned", "scope", "metadata"}
 )
 """Other fields of a message are the application's own, such as reactions and avatars."""
+
+
+@dataclass(frozen=True, slots=True)
+class Extracted:
+    """The fields that a reader took from a message, and the message as the export has it."""
+
+    fields: dict[str, Any]
+    original: object = None  # None if its text is left out on purpose, as that of a notice is
+
+
+def content_in(message: Extracted) -> Content:
+    """What a message holds. A context that mnemesh had added to it does not count as text."""
+    text = text_in(message.fields)
+    if not text:
+        return content_of(message.original)
+    return Content.TEXT if without_context(text).strip() else Content.OTHER
 
 
 def list_if_any(value: Any, fits: Callable[[dict[str, Any]], bool]) -> list[Any]:
@@ -51,14 +68,16 @@ def turns(
     about = {"title": title} if title and isinstance(title, str) else {}
     unread: set[str] = set()
     sides = Sides()
-    for number, message in enumerate(messages, 1):
+    for number, given in enumerate(messages, 1):
         at = f"[{number}]"
-        if not isinstance(message, dict):
+        if not isinstance(given, dict | Extracted):
             yield Fault(at, "is not a message")
             continue
-        has_text = bool(without_context(text_in(message)).strip())
-        sides.add(_speaker(message), has_text=has_text)
-        if not has_text:
+        extracted = given if isinstance(given, Extracted) else Extracted(given, given)
+        message = extracted.fields
+        content = content_in(extracted)
+        sides.add(_speaker(message), content)
+        if content is not Content.TEXT:
             file.note(NO_TEXT)
             continue
         known = {name: value for name, value in message.items() if field_name(name) in _READ}
@@ -68,7 +87,7 @@ def turns(
         if isinstance(found, Piece):
             found = replace(found, conversation=conversation, key=None if key is None else str(key))
         yield found
-    sides.report(file)
+    file.note_missing_side(sides)
     if names := sorted(unread - {*_ID, "type"}):
         file.note(f"left out: the message fields {', '.join(names)[:200]}")
 

@@ -35,8 +35,6 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
             yield from transcript.read(value, at)
         else:
             yield from read_value(value, at, file)
-    if transcript:
-        transcript.sides.report(file)
 
 
 def _parsed(lines: Iterable[tuple[int, str | TextError]]) -> Iterator[tuple[str, Any]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from node.importing.parsers.conversation import list_if_any, turns
+from node.importing.parsers.conversation import Extracted, list_if_any, turns
 from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 
@@ -19,18 +19,20 @@ def _conversations(value: Any) -> list[Any]:
 def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
     """The messages of a thread, the oldest first."""
     yield from turns(
-        [
-            {
-                "who": _repaired(each.get("sender_name")),
-                "text": _repaired(each.get("content")),
-                "time": each.get("timestamp_ms"),
-            }
-            for each in reversed(conversation["messages"])
-        ],
+        [_extracted(each) for each in reversed(conversation["messages"])],
         file,
         f"meta:{conversation['thread_path']}",
         _repaired(conversation.get("title")),
     )
+
+
+def _extracted(message: dict[str, Any]) -> Extracted:
+    fields = {
+        "who": _repaired(message.get("sender_name")),
+        "text": _repaired(message.get("content")),
+        "time": message.get("timestamp_ms"),
+    }
+    return Extracted(fields, message)
 
 
 def _repaired(text: Any) -> Any:

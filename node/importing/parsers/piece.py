@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any, Final, TypeAlias
 
+from node.importing.parsers.sides import Sides
 from node.importing.parsers.times import Times
 from node.text_files import MIB, TextError, numbered_lines, open_text, too_large
 
@@ -97,10 +98,16 @@ class SourceFile:
     share: bool = False  # from `--share`
     has_several_users: bool = False  # so each conversation must stay with its own user
     notes: dict[str, tuple[str, int]] = field(default_factory=dict)  # first location and count
+    sides: Sides = field(default_factory=Sides)  # of a file that is one long chat
 
     def note(self, text: str, at: str = "", count: int = 1) -> None:
         """Report a guess, or something that was left out, `count` times."""
         add_note(self.notes, text, at, count, MAX_NOTES)
+
+    def note_missing_side(self, sides: Sides) -> None:
+        """Report it if a side of a chat was lost."""
+        if warning := sides.warning():
+            self.note(warning)
 
     @property
     def damage(self) -> str:

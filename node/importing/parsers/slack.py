@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from node.importing.parsers.content import speaker_of
-from node.importing.parsers.conversation import list_if_any, turns
+from node.importing.parsers.conversation import Extracted, list_if_any, turns
 from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 from node.text_files import MIB, parse_json
 
@@ -37,7 +37,9 @@ def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
         text = "" if is_notice else _readable(_said(each), names)
         if each.get("text") and any(map(each.get, ("attachments", "files", "reactions"))):
             file.note("left out: link previews, files and reactions")
-        messages.append({"ts": each.get("ts"), "text": text, "who": known or None})
+        fields = {"ts": each.get("ts"), "text": text, "who": known or None}
+        is_from_program = each.get("subtype") or each.get("bot_id")
+        messages.append(Extracted(fields, None if is_from_program else each))
     yield from turns(messages, file, f"slack:{channel.name}", channel.name)
 
 

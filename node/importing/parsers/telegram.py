@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from node.importing.parsers.content import text_of
-from node.importing.parsers.conversation import list_if_any, turns
+from node.importing.parsers.conversation import Extracted, list_if_any, turns
 from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 
@@ -21,21 +21,23 @@ def _conversations(value: Any) -> list[Any]:
 def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
     """The messages of a chat, without system messages such as joins."""
     yield from turns(
-        [
-            {
-                "id": each.get("id"),
-                "who": each.get("from") or each.get("from_id"),
-                "text": _text(each),
-                "time": each.get("date_unixtime") or each.get("date"),
-            }
-            if isinstance(each, dict) and each.get("type", "message") == "message"
-            else {}
-            for each in conversation["messages"]
-        ],
+        [_extracted(each) for each in conversation["messages"]],
         file,
         f"telegram:{conversation['id']}",
         conversation.get("name"),
     )
+
+
+def _extracted(message: Any) -> Extracted:
+    if not isinstance(message, dict) or message.get("type", "message") != "message":
+        return Extracted({})
+    fields = {
+        "id": message.get("id"),
+        "who": message.get("from") or message.get("from_id"),
+        "text": _text(message),
+        "time": message.get("date_unixtime") or message.get("date"),
+    }
+    return Extracted(fields, message)
 
 
 def _text(message: dict[str, Any]) -> str:

@@ -15,7 +15,6 @@ from typing import Final
 
 from node.importing.parsers.conversation import turn
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
-from node.importing.parsers.sides import Sides
 from node.importing.parsers.times import DAY_FIRST, MONTH_FIRST, guessed_order, iso
 from node.text_files import MIB
 
@@ -127,7 +126,6 @@ def read_messages(text: str, file: SourceFile) -> Iterator[ReadResult]:
     """The messages with their continuation lines, without system messages and omitted media."""
     heads = _heads(text.split("\n"))
     times, others = _times([head for _, head, _ in heads], file)
-    sides = Sides()
     for (line, head, more), time, other in zip(heads, times, others, strict=True):
         at = f":{line}"
         speaker = _SPEAKER.fullmatch(head["text"])
@@ -144,7 +142,6 @@ def read_messages(text: str, file: SourceFile) -> Iterator[ReadResult]:
             file.note(_MEDIA, at)
         said = said.removeprefix(_MARK).replace(f"\n{_MARK}", "\n")
         has_text = bool(said) and not _OMITTED.fullmatch(said)
-        sides.add(speaker[1], has_text=has_text)
         if time is None:
             yield Fault(at, "the date does not exist; check --date-order")
         elif not has_text:
@@ -155,7 +152,6 @@ def read_messages(text: str, file: SourceFile) -> Iterator[ReadResult]:
             if isinstance(found, Piece) and other is not None and other != time:
                 found = replace(found, other_times=(iso(other.astimezone()),))
             yield found
-    sides.report(file)
 
 
 def _without_added(text: str) -> str:

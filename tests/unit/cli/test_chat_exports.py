@@ -789,6 +789,11 @@ def test_two_exports_of_a_talk_have_the_same_sources(tmp_path: Path) -> None:
 
 
 ACTIVITY = {"header": "Gemini Apps", "title": "Prompted When?", "safeHtmlItem": [{"html": "Now"}]}
+CANVAS = {
+    "header": "Gemini",
+    "title": "Created Gemini Canvas titled A",
+    "subtitles": [{"name": "B"}],
+}
 GROK = {
     "conversations": [
         {"conversation": {"id": "c"}, "responses": [grok_response("r", None, "When?", 1e9)]}
@@ -797,6 +802,7 @@ GROK = {
 SHAPES = [
     [chatgpt_talk()],
     [ACTIVITY],
+    [CANVAS],
     GROK,
     TELEGRAM,
     *OTHERS,

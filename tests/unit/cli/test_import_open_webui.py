@@ -141,13 +141,13 @@ def test_every_format_says_when_a_whole_side_has_no_text() -> None:
     unreadable = {"role": "assistant", "reply": "It is."}
     claude = [{"sender": "human", "prompt": "Late?"}, {"sender": "assistant", "text": "It is."}]
     events = [{"type": x["role"], "uuid": x["role"], "message": x} for x in (asked, unreadable)]
-    whatsapp = "13/03/2024, 10:00 - Ann: Is it late?\n13/03/2024, 10:01 - Bo: <Media omitted>\n"
+    people = [{"from": "Ann", "text": "Is it late?"}, {"from": "Bo", "reply": "It is."}]
     for found, side in (
         (read([record("whole"), record(content="", reply="Noted.")]), "the assistant"),
         (read({"messages": [asked, unreadable]}), "the assistant"),
         (read([{"chat_messages": claude}]), "the user"),
         (Read("session.jsonl", "\n".join(map(json.dumps, events))), "the assistant"),
-        (Read("_chat.txt", whatsapp), "all speakers but one"),
+        (read({"messages": people}), "all speakers but one"),
     ):
         assert f"a whole side of a chat is missing: no text was found for {side}" in found.notes
     assert "whole side" not in read({"messages": [{"role": "system"}, asked]}).notes

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from node.importing.parsers.content import first_of, text_of
-from node.importing.parsers.conversation import branch, list_if_any, turns
+from node.importing.parsers.conversation import Extracted, branch, list_if_any, turns
 from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 _SPEAKERS: Final = ("user", "assistant")
@@ -45,31 +45,30 @@ def _time(node: Mapping[str, Any]) -> float:
     return time if isinstance(time, int | float) else 0
 
 
-def _visible(message: Any) -> dict[str, Any]:
-    """The message's id, speaker, text and time; empty for a hidden message."""
+def _visible(message: Any) -> Extracted:
+    """The message's id, speaker, text and time; only the speaker for a hidden message."""
     if not isinstance(message, dict):
-        return {}
+        return Extracted({})
     if isinstance(message.get("fragments"), list):
-        return _of_fragments(message)
+        return Extracted(_of_fragments(message), message)
     author = message.get("author")
     content = message.get("content")
     role = author.get("role") if isinstance(author, dict) else None
     metadata = message.get("metadata")
     is_hidden = isinstance(metadata, dict) and metadata.get("is_visually_hidden_from_conversation")
-    if (
-        role not in _SPEAKERS
-        or is_hidden
-        or message.get("recipient") not in (None, "all")
-        or not isinstance(content, dict)
-        or content.get("content_type") in _HIDDEN_TYPES
-    ):
-        return {}
-    return {
+    if is_hidden or message.get("recipient") not in (None, "all"):
+        return Extracted({"who": role})
+    if role not in _SPEAKERS or not isinstance(content, dict):
+        return Extracted({"who": role}, message)
+    if content.get("content_type") in _HIDDEN_TYPES:
+        return Extracted({"who": role})
+    fields = {
         "id": message.get("id"),
         "who": role,
         "text": text_of(content),
         "time": message.get("create_time"),
     }
+    return Extracted(fields, message)
 
 
 def _of_fragments(message: Mapping[str, Any]) -> dict[str, Any]:

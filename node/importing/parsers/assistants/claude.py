@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from node.importing.parsers.content import text_of
-from node.importing.parsers.conversation import branch, list_if_any, turns
+from node.importing.parsers.conversation import Extracted, branch, list_if_any, turns
 from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 
@@ -33,17 +33,17 @@ def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
     )
 
 
-def _parts(message: dict[str, Any]) -> Iterator[dict[str, Any]]:
+def _parts(message: dict[str, Any]) -> Iterator[Extracted]:
     """Yield a message, then each attachment with text, headed by its file name."""
     said = {"who": message.get("sender"), "time": message.get("created_at")}
     text = message["content"] if text_of(message.get("content")) else message.get("text")
-    yield said | {"id": message.get("uuid"), "text": text}
+    yield Extracted(said | {"id": message.get("uuid"), "text": text}, message)
     for number, file in enumerate(message.get("attachments") or (), 1):
         text = file.get("extracted_content")
         if text:
             name = file.get("file_name")
             text = f"{name}\n\n{text}" if name else text
-            yield said | {"id": f"{message.get('uuid')}/{number}", "text": text}
+            yield Extracted(said | {"id": f"{message.get('uuid')}/{number}", "text": text})
 
 
 READER: Final = ExportParser(_conversations, _read)

@@ -32,12 +32,15 @@ class Transcript:
 
     def __init__(self, file: SourceFile) -> None:
         self._turns = CodingTurns(file)
-        self.sides = self._turns.sides
 
     def read(self, line: dict[str, Any], at: str) -> Iterator[ReadResult]:
         """The message of a line, if it has one."""
         self._turns.enter(line.get("cwd"))
-        found = self._turns.turn(claude_code_message(line), line.get("timestamp"), at)
+        message = claude_code_message(line)
+        if message is None and line.get("type") in ("user", "assistant"):
+            body = line.get("message")
+            self._turns.pass_over(line["type"], body if isinstance(body, dict) else line)
+        found = self._turns.turn(message, line.get("timestamp"), at)
         if isinstance(found, Piece):
             session = line.get("sessionId")
             key = line.get("uuid")

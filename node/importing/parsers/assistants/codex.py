@@ -31,7 +31,6 @@ class Transcript:
 
     def __init__(self, file: SourceFile) -> None:
         self._turns = CodingTurns(file)
-        self.sides = self._turns.sides
         self._session: dict[str, Any] = {}
 
     def read(self, line: dict[str, Any], at: str) -> Iterator[ReadResult]:
@@ -44,6 +43,10 @@ class Transcript:
             git = item.get("git")
             self._turns.enter(item.get("cwd"), isinstance(git, dict) and git.get("repository_url"))
         message = codex_message(line, codex_prompter(self._session))
+        if message is None and item.get("role") in ("user", "assistant"):
+            self._turns.pass_over(item["role"], item)
+        elif item.get("type") == "agent_message":  # the display's copy proves there was an answer
+            self._turns.pass_over("assistant", item)
         time = line.get("timestamp") or self._session.get("timestamp")
         found = self._turns.turn(message, time, at)
         if isinstance(found, Piece) and self._session.get("id"):

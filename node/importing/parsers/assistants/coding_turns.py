@@ -7,14 +7,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from mnemesh.assistants.repository import OFF, off_marker, remote_name, repository
 from mnemesh.assistants.speakers import Message
 from mnemesh.credentials import REDACTED
 from node.importing.parsers.conversation import turn
 from node.importing.parsers.piece import Fault, Piece, SourceFile
-from node.importing.parsers.sides import Sides
+from node.importing.parsers.sides import Content
+from node.importing.parsers.textless import content_of
 from storage.filters import REPOSITORY
 
 LEFT_OUT: Final = "left out: tool calls, reasoning, private text and other events"
@@ -30,7 +31,6 @@ class CodingTurns:
         self._folder: str | None = None
         self._repository: str | None = None
         self._is_off = False
-        self.sides = Sides()
 
     def enter(self, folder: object, remote: object = None) -> None:
         """Set the folder of the following turns; `remote` is used if the folder is gone."""
@@ -43,9 +43,18 @@ class CodingTurns:
             self._repository = known or repository(folder)
         self._is_off = bool(off_marker(folder) or off_marker(self._first))
 
+    def pass_over(self, who: str, original: dict[str, Any]) -> None:
+        """Count a message that gave no text. Plain text in it was left out on purpose."""
+        content = original.get("content")
+        parts = content if isinstance(content, list) else [content]
+        texts = (part.get("text") if isinstance(part, dict) else part for part in parts)
+        has_plain_text = any(isinstance(text, str) and text.strip() for text in texts)
+        self._file.sides.add(who, Content.OTHER if has_plain_text else content_of(original))
+
     def turn(self, message: Message | None, time: object, at: str) -> Piece | Fault | None:
         """The piece for the message of a line; None if there is nothing to store."""
-        self.sides.add(message.who if message else None, has_text=bool(message and message.text))
+        if message is not None:
+            self._file.sides.add(message.who, Content.TEXT if message.text else Content.OTHER)
         if message is None or not message.text or self._is_off:
             self._file.note(TURNED_OFF if message and self._is_off else LEFT_OUT, at)
             return None

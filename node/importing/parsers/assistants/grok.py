@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from node.importing.parsers.content import first_of
-from node.importing.parsers.conversation import branch, list_if_any, turns
+from node.importing.parsers.conversation import Extracted, branch, list_if_any, turns
 from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 _CARD: Final = re.compile(r"<grok:render\b.{0,2000}?</grok:render>", re.S)
@@ -25,14 +25,16 @@ def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
     messages = {}
     for each in (each["response"] for each in conversation["responses"]):
         name = str(first_of(each, ("_id", "response_id")))
-        messages[name] = {
+        said = each.get("message") or ""
+        fields = {
             "id": name,
             "who": str(each.get("sender")).lower(),
-            "text": _CARD.sub("", each.get("message") or ""),
+            "text": _CARD.sub("", said),
             "time": _plain(each.get("create_time")),
             "parent": each.get("parent_response_id"),
         }
-    parents = {name: each["parent"] for name, each in messages.items()}
+        messages[name] = Extracted(fields, None if _CARD.search(said) else each)
+    parents = {name: each.fields["parent"] for name, each in messages.items()}
     names = list(messages)
     if any(parents.values()):
         last = about.get("leaf_response_id")

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from node.importing.parsers.content import text_of
-from node.importing.parsers.conversation import branch, list_if_any, turns
+from node.importing.parsers.conversation import Extracted, branch, list_if_any, turns
 from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 
 SEVERAL_USERS: Final = "guessed: these are the chats of several users, so each keeps its user_id"
@@ -69,16 +69,16 @@ def _read(record: Any, file: SourceFile) -> Iterator[ReadResult]:
     messages = []
     for message in _current_branch(chat, file):
         time = message.get("timestamp") or time
-        messages.append(
-            {
-                "id": message.get("id"),
-                "who": message.get("role"),
-                "text": _visible_text(message, file),
-                "time": time,
-                "user_id": user_id,
-                "files": message.get("files"),  # so that the report says that they are left out
-            }
-        )
+        fields = {
+            "id": message.get("id"),
+            "who": message.get("role"),
+            "text": _visible_text(message, file),
+            "time": time,
+            "user_id": user_id,
+            "files": message.get("files"),  # so that the report says that they are left out
+        }
+        has_hidden_block = _HIDDEN_BLOCK.search(text_of(message.get("content")))
+        messages.append(Extracted(fields, None if has_hidden_block else message))
     yield from turns(messages, file, _conversation_name(record, title), title)
 
 

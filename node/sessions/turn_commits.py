@@ -23,6 +23,9 @@ from storage.rows.memory.sessions import Activity, Session
 
 MAX_TURNS_IN_SHARED_COMMIT: Final = 16
 """An append of more turns has a commit of its own, which no other caller waits for."""
+STAND_IN: Final = "message"
+"""Embedded in place of a turn that the model refuses, which would otherwise fail each later call
+that resends the chat's history."""
 
 
 class _Append(NamedTuple):
@@ -58,7 +61,7 @@ class TurnCommits:
         is_alone = is_large or context.settings.quotas != Quotas()
         commits = GroupCommit[_Append, _Result]() if is_alone else self._shared
         async with long_text_lock(context, drafts):
-            prepared, refused = await prepare(context, drafts)
+            prepared, refused = await prepare(context, drafts, STAND_IN)
             if refused and guess is not None:
                 return None  # the refused text may not be new after all
             if refused:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -42,6 +43,8 @@ from storage.rows.memory.new_memories import CHUNK, SourceState
 from storage.rows.privacy import suppressed_texts
 from storage.text.terms import TextTerms, long_text_terms
 from storage.users import UserId, check_user_id
+
+log = logging.getLogger(__name__)
 
 INLINE_CHARACTERS = 1 << 16
 """Maximum characters normalised on the event loop (1 ms); more go to a thread."""
@@ -221,12 +224,12 @@ def digest_parts(digest: bytes | None) -> dict[str, bytes]:
 
 
 async def prepare(
-    context: WriteContext, drafts: Sequence[Draft]
+    context: WriteContext, drafts: Sequence[Draft], stand_in: str | None = None
 ) -> tuple[dict[int, PreparedDraft], dict[int, InvalidInput]]:
     """Prepared drafts and errors, both keyed by position in ascending order.
 
     All texts without a vector are embedded in one call. A text that the model refuses is an error
-    of its draft; other errors of the embedder are raised.
+    of its draft, or gets the vector of `stand_in`; other errors of the embedder are raised.
     """
     if len(drafts) > INLINE_DRAFTS or sum(len(one.content) for one in drafts) > INLINE_CHARACTERS:
         found = await trio.to_thread.run_sync(check_all, context, drafts)
@@ -237,6 +240,10 @@ async def prepare(
     texts = {at: one.storage for at, one in contents.items() if at not in vectors and one.storage}
     if texts:
         made, errors = await embed_each(context.embedder, texts)
+        if errors and stand_in is not None:
+            log.warning("a text is stored with a neutral vector: %s", errors[min(errors)])
+            neutral, errors = await embed_each(context.embedder, dict.fromkeys(errors, stand_in))
+            made |= neutral
         vectors |= made
         refused = dict(sorted((refused | errors).items()))
         contents = {at: one for at, one in contents.items() if at not in errors}

@@ -18,8 +18,9 @@ from node.memory.agent_moves import MovedMemory, take_memories
 from node.memory.items import store as item_store
 from node.memory.items.store import NewItem
 from node.memory.writing.drafts import Draft
-from node.memory.writing.remember import remember_batch
+from node.memory.writing.remember import Turn, remember_batch
 from node.memory.writing.writer import RememberResult
+from node.sessions.store import Sessions, session_key
 from storage.errors import InvalidInput
 from storage.health import TaskKind
 from storage.postgres.pool import Database
@@ -126,3 +127,21 @@ async def test_a_refused_item_holds_up_no_other(db: Database, tmp_path: Path, sh
     found = await item_store.get(world.context, agent, keys, refresh=False, shared=shared)
     texts = {key: json.loads(item.memory.content)["t"] for (_, key), item in found.items()}
     assert texts == {"a": "kept", "b": "replaced", "d": "added"}
+
+
+async def test_a_refused_turn_is_stored_and_holds_up_no_later_one(
+    db: Database, tmp_path: Path
+) -> None:
+    said = ["Hello", "I will read it in sections", "Thanks"]
+    with embedding_server() as server:
+        async with server.embedder() as embedder:
+            world = await make_world(db, tmp_path, embedder=embedder)
+            agent = await world.agent("a1")
+            server.fails_on = is_bad
+            sessions = Sessions(world.context)
+            stored = []
+            for count in (2, 3):
+                history = [Turn(text=text, role="user", who="user") for text in said[:count]]
+                done = await sessions.append(session_key(agent, "s"), Draft("", agent.id), history)
+                stored += [each.content for each in done.turns]
+    assert stored == said

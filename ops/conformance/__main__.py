@@ -26,8 +26,9 @@ these passes it fails, too.
   langgraph  the tests of LangGraph's stores and of LangChain's retrievers, against the
              adapters; reasons: ops/conformance/store_plugin.py
   openai     the tests of the OpenAI Agents SDK for its sessions, against the adapter
-  adapters   our own tests in tests/frameworks: each adapter with the newest release of its
-             framework and a scripted model, on two nodes
+  adapters [FRAMEWORK ...]
+             our own tests in tests/frameworks: each adapter with the newest release of its
+             framework and a scripted model, on two nodes; by default with all frameworks
 """
 SUITES: Final[Mapping[str, Callable[..., int]]] = {
     "mcp": mcp_suite.run_suite,
@@ -46,11 +47,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("suite", choices=[*SUITES])
-    parser.add_argument("kit", nargs="?", type=Path)
+    parser.add_argument("words", nargs="*", metavar="KIT or FRAMEWORK")
     chosen = parser.parse_args(arguments)
-    if (chosen.kit is None) == (chosen.suite == "a2a"):
+    run = SUITES[chosen.suite]
+    if chosen.suite == "adapters":
+        if not {*chosen.words} <= {*framework_suite.PACKAGES}:
+            parser.error(f"the frameworks are {', '.join(framework_suite.PACKAGES)}")
+        run = partial(run, names=chosen.words)
+    elif chosen.suite == "a2a" and len(chosen.words) == 1:
+        run = partial(run, kit=Path(chosen.words[0]))
+    elif chosen.suite == "a2a" or chosen.words:
         parser.error("a2a needs the folder of its kit, the others need none")
-    run = SUITES[chosen.suite] if chosen.kit is None else partial(SUITES["a2a"], kit=chosen.kit)
     try:
         with tempfile.TemporaryDirectory(prefix="mnc-", ignore_cleanup_errors=True) as folder:
             return run(Path(folder))

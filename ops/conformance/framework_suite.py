@@ -23,18 +23,18 @@ PACKAGES: Final = {
     "langgraph": ("langgraph", "langchain"),
     "openai_agents": ("openai-agents",),
 }
-"""For the files `test_NAME*.py`: the framework, and further packages that their tests need."""
+"""For the driver NAME and the files `test_NAME*.py`: the framework, and further packages."""
 
 
-def run_suite(folder: Path) -> int:
-    """Test every framework, also after a failure; returns 1 if any has failed."""
+def run_suite(folder: Path, names: Sequence[str] = ()) -> int:
+    """Test these frameworks or all, also after a failure; returns 1 if any has failed."""
     _uv("build", "--wheel", "--python", sys.executable, "--out-dir", folder, ROOT)
     (wheel,) = folder.glob("*.whl")
     failed = []
-    for name, (package, *further) in PACKAGES.items():
-        tests = sorted(TESTS.glob(f"test_{name}*.py"))
+    for name in names or PACKAGES:
+        package, *further = PACKAGES[name]
         try:
-            _run_tests(_install(package, further, wheel, folder / package), tests, folder)
+            _run_tests(_install(package, further, wheel, folder / package), name, folder)
         except subprocess.CalledProcessError:  # the command has printed the cause
             failed.append(package)
     if failed:
@@ -54,12 +54,13 @@ def _install(package: str, further: Sequence[str], wheel: Path, environment: Pat
     return python
 
 
-def _run_tests(python: Path, tests: Sequence[Path], folder: Path) -> None:
+def _run_tests(python: Path, name: str, folder: Path) -> None:
     """Run pytest without the repository's settings and fixtures, and outside its packages."""
     command: list[str | Path] = [python, "-I", "-m", "pytest", "-q", "--tb=short"]
     command += ["-c", os.devnull, f"--rootdir={TESTS}", f"--confcutdir={TESTS}"]
     command += ["--disable-plugin-autoload", "--disable-warnings", "-p", "no:cacheprovider"]
-    subprocess.run([*command, *tests], cwd=folder, check=True)
+    command += [f"--framework={name}", TESTS / "test_scenarios.py"]
+    subprocess.run([*command, *sorted(TESTS.glob(f"test_{name}*.py"))], cwd=folder, check=True)
 
 
 def _uv(*arguments: str | Path) -> None:

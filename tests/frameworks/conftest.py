@@ -1,7 +1,7 @@
 """Two nodes of one project, for tests of an adapter with its real framework and a scripted model.
 
-Each test file needs its own environment, in which `ops/dev conformance adapters` runs it. The
-tests therefore use only the installed package, and nothing from tests/support.
+Each framework needs its own environment, in which `ops/dev conformance adapters` runs its tests.
+They therefore use only the installed package, and nothing from tests/support.
 """
 
 from __future__ import annotations
@@ -10,14 +10,19 @@ import asyncio
 import os
 import re
 import socket
+import subprocess
+import sys
 import tempfile
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from importlib import import_module
 from pathlib import Path
 
 import asyncpg
 import pytest
+import yaml
 
 import mnemesh
 from storage.postgres.embedded import find_running
@@ -124,11 +129,11 @@ class Visitors:
             assert hers not in general
             assert his not in general
         assert team.project.erase_user(ann).complete
-        assert self._tables_with(hers) == []
-        assert self._tables_with(ann) == []
-        assert ("there", "memories") in self._tables_with(his)
+        assert self.tables_with(hers) == []
+        assert self.tables_with(ann) == []
+        assert ("there", "memories") in self.tables_with(his)
 
-    def _tables_with(self, text):
+    def tables_with(self, text):
         async def search(name):
             database = await asyncpg.connect(**find_running(self._folder / name / "memory" / "pg"))
             listed = "SELECT tablename FROM pg_tables WHERE schemaname = 'public'"
@@ -143,6 +148,56 @@ class Visitors:
                 await database.close()
 
         return [*asyncio.run(search("here")), *asyncio.run(search("there"))]
+
+
+class OwnNode:
+    """A node that an operator runs, so that it stays down once it is stopped."""
+
+    def __init__(self, path, closing):
+        self._path = path
+        self._closing = closing
+        self._command("init", "--port", str(free_port()))
+        file = path / "agent.yaml"
+        items = {"source_type": "store-item", "ttl": "30d"}  # only a rule limits a LangGraph store
+        retention = {"conversation_ttl": "30d", "rules": [items]}
+        file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"retention": retention}))
+        closing.callback(self._command, "down")
+        self._command("up", "--detach")
+
+    def client(self, **options):
+        return self._closing.enter_context(mnemesh.BlockingClient(self._path, **options))
+
+    @contextmanager
+    def stopped(self):
+        self._command("down")
+        try:
+            yield
+        finally:
+            self._command("up", "--detach")
+
+    def pass_ttl(self):
+        """Make all memories older than the TTL, and enforce it."""
+
+        async def backdate():
+            database = await asyncpg.connect(**find_running(self._path / "memory" / "pg"))
+            try:
+                await database.execute(
+                    "UPDATE memories SET created_at = created_at - interval '31 days',"
+                    " updated_at = updated_at - interval '31 days'"
+                )
+            finally:
+                await database.close()
+
+        asyncio.run(backdate())
+        self._command("retention", "run")
+
+    def _command(self, *words):
+        command = [sys.executable, "-I", "-m", "mnemesh", *words, "--path", self._path]
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+
+
+def pytest_addoption(parser):
+    parser.addoption("--framework", help="the driver of test_scenarios.py")
 
 
 def wait_until(condition, what):
@@ -172,6 +227,18 @@ def nodes(folder):
         here.api.configure_gossip(name="here", listen=f"127.0.0.1:{free_port()}")
         there.api.configure_gossip(name="there")
         yield here, there
+
+
+@pytest.fixture(scope="session")
+def own_node(folder):
+    with ExitStack() as closing:
+        yield OwnNode(folder / "own", closing)
+
+
+@pytest.fixture
+def driver(request, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))  # where CrewAI keeps the outputs of tasks
+    return import_module(f"drivers.{request.config.getoption('framework')}")
 
 
 @pytest.fixture

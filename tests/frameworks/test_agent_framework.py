@@ -14,6 +14,7 @@ from agent_framework import (
     Content,
     Message,
     ResponseStream,
+    SlidingWindowStrategy,
 )
 
 from mnemesh import InvalidArgument
@@ -108,6 +109,31 @@ def test_each_message_is_stored_once_and_without_reasoning_or_context(team):
     prompt_for([*history, Message("user", ["Thanks"])], provider, answer="Three")
     said = ["Any supplier?", "One", "Which supplier?", "Two", "Thanks", "Three"]
     assert team.texts(team.researcher) == sorted([*said, "Kessa is a supplier"])
+
+
+def test_turns_that_a_compaction_drops_return_in_the_context(team):
+    model = Scripted()
+    agent = Agent(
+        client=model,
+        context_providers=[MnemeshContextProvider(team.researcher, user_id="ann")],
+        compaction_strategy=SlidingWindowStrategy(keep_last_groups=1),
+    )
+    session = agent.create_session()
+
+    async def chat():
+        for said in ("Book the harbour room", "And a taxi", "Which room was it?"):
+            await agent.run(said, session=session)
+
+    asyncio.run(chat())
+    assert model.prompt.count("harbour") == 1
+
+
+def test_a_later_agent_of_a_workflow_gets_the_context_of_the_request(team):
+    team.researcher.remember(FINDING)
+    for number in range(40):
+        team.researcher.remember(f"Room {number} of the office was painted")
+    given = [Message("user", ["When do the cells arrive?"]), Message("assistant", ["Ask buying"])]
+    assert FINDING in prompt_for(given, MnemeshContextProvider(team.researcher))
 
 
 def test_a_streamed_answer_to_a_message_without_text_is_stored(team):

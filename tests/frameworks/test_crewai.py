@@ -7,9 +7,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from crewai import Agent, BaseLLM, Crew, Task
 from crewai.flow.flow import Flow, start
+from crewai.lite_agent import LiteAgent
 from crewai.tools.memory_tools import create_memory_tools
 
-from mnemesh import InvalidArgument
+from mnemesh import InvalidArgument, NodeUnavailable
 from mnemesh.adapters.crewai import MnemeshMemory
 
 FINDING = "Lumo delivers cells in two weeks"
@@ -115,7 +116,81 @@ def test_an_agent_without_a_crew_and_a_flow_use_the_memory(team):
             self.remember(["Cells cost 4 euros"])
             return contents(self.recall("cells"))
 
-    assert Purchase(memory=memory).kickoff() == ["Cells cost 4 euros", f"Who?\nResult: {FINDING}"]
+    assert Purchase(memory=memory).kickoff() == ["Cells cost 4 euros", FINDING, "Who?"]
+
+
+@pytest.mark.parametrize(
+    "task",
+    [
+        "File this call.\nCustomer: Hello\nAgent: How can I help?\nCustomer: Order 7731 is broken",
+        "Task: one\nAgent: buyer\nExpected result: two\nResult: three\nFinal Answer: four",
+    ],
+)
+def test_a_task_that_looks_like_a_finished_one_is_stored_whole(team, task):
+    prompt_for(task, MnemeshMemory(team.researcher), "Agent: done\nResult: filed")
+    assert team.texts(team.researcher) == [f"{task}\nResult: Agent: done\nResult: filed"]
+
+
+@pytest.mark.parametrize("kind", [Agent, LiteAgent])
+def test_of_a_list_of_messages_only_the_request_is_searched_and_stored(team, kind):
+    team.researcher.remember("An account is looked up by its number")
+    role = "A buyer\nwith a long role. " * 20
+    memory = MnemeshMemory(team.researcher)
+    agent = kind(role=role, goal="Buy", backstory="Kind", llm=Scripted(model="Done"), memory=memory)
+    call = {"id": "1", "type": "function", "function": {"name": "look_up", "arguments": "{}"}}
+    agent.kickoff(
+        [
+            {"role": "system", "content": "Our floor price is 40 euros"},
+            {"role": "user", "content": "Hello"},
+            {"role": "assistant", "content": "Good morning"},
+            {"role": "user", "content": "Look up my account"},
+            {"role": "assistant", "content": "", "tool_calls": [call]},
+            {"role": "tool", "tool_call_id": "1", "content": "IBAN DE02 1203"},
+            {"role": "user", "content": "Thanks"},
+        ]
+    )
+    assert "<mnemesh-context>" in prompts[0]
+    said = ["An account is looked up by its number", "Done", "Look up my account\n\nThanks"]
+    assert team.texts(team.colleague) == said
+
+
+def test_a_users_chat_is_a_record_of_its_scope_until_a_reset(team):
+    memory = MnemeshMemory(team.researcher, user_id="ann")
+    team.researcher.append_turns("own", [{"role": "user", "content": "Hello"}], user_id="ann")
+    prompt_for("I am vegetarian", memory.scope("/food"))
+    assert "vegetarian" in team.researcher.profile("ann").text
+    records = memory.list_records("/food")
+    assert sorted((each.content, each.scope) for each in records) == [
+        ("I am vegetarian", "/food"),
+        ("Noted", "/food"),
+    ]
+    memory.update(records[0].id, metadata={"checked": True})
+    memory.reset()
+    assert team.texts(team.researcher, "ann") == ["Hello"]
+
+
+def test_the_scopes_of_a_slice_share_the_budget_and_a_search_gives_whole_hits(team):
+    memory = MnemeshMemory(team.researcher, max_tokens=600)
+    scopes = ["/a", "/b", "/c"]
+    for scope in scopes:
+        notes = [f"Cell type {n} from {scope} costs {n} euros in a box of ten" for n in range(40)]
+        memory.remember_many(notes, scope=scope)
+    memory.remember("Cell type 1 from /d costs nothing", scope="/d")
+    prompt = prompt_for("What does a cell cost?", memory.slice(scopes))
+    assert [f"from {scope}" in prompt for scope in (*scopes, "/d")] == [True, True, True, False]
+    assert len(prompt) - len(prompt_for("What does a cell cost?", memory.slice(["/e"]))) < 4 * 600
+    assert len(memory.recall("What does a cell cost?", limit=30)) == 30
+
+
+def test_during_an_outage_no_call_claims_to_have_saved_or_removed_anything(own_node):
+    memory = MnemeshMemory(own_node.client(connect_timeout_s=1))
+    _, save = create_memory_tools(memory)
+    with own_node.stopped():
+        assert memory.remember(FINDING) is None
+        assert memory.recall(FINDING) == []
+        for call in (lambda: save.run(contents=[FINDING, "Cables are free"]), memory.reset):
+            with pytest.raises(NodeUnavailable):
+                call()
 
 
 def test_the_memory_tools_save_and_search(team):

@@ -163,5 +163,5 @@ def test_agents_of_two_users_in_one_crew_keep_their_own(team):
     first = agent_of("first", MnemeshMemory(team.researcher, user_id="ann"))
     second = agent_of("second", MnemeshMemory(team.researcher, user_id="ben"))
     Crew(agents=[first, second], tasks=[task_of("Hers", first), task_of("His", second)]).kickoff()
-    assert team.texts(team.researcher, "ann") == ["Hers\nResult: Noted"]
-    assert team.texts(team.researcher, "ben") == ["His\nResult: Noted"]
+    assert team.texts(team.researcher, "ann") == ["Hers", "Noted"]
+    assert team.texts(team.researcher, "ben") == ["His", "Noted"]

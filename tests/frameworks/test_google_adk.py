@@ -12,7 +12,7 @@ from google.adk.memory.memory_entry import MemoryEntry
 from google.adk.models import BaseLlm, LlmResponse
 from google.adk.sessions import InMemorySessionService, Session
 from google.adk.tools import preload_memory
-from google.genai.types import Content, Part
+from google.genai.types import Content, Part, Transcription
 
 from mnemesh import Refused
 from mnemesh.adapters.google_adk import MnemeshMemoryService
@@ -24,7 +24,7 @@ class Scripted(BaseLlm):
     prompt: str = ""
 
     async def generate_content_async(self, llm_request, stream=False):
-        self.prompt = str(llm_request.contents)
+        self.prompt = "\n".join(part.text for each in llm_request.contents for part in each.parts)
         parts = [Part(text="I will ponder.", thought=True), Part(text=self.model)]
         yield LlmResponse(content=Content(role="model", parts=parts))
 
@@ -33,10 +33,11 @@ async def save(callback_context):
     await callback_context.add_session_to_memory()
 
 
-def prompt_for(questions, service, user_id="team", answer="Noted"):
+def prompt_for(questions, service, user_id="team", answer="Noted", **options):
     """The last prompt of a new session with one or several questions."""
     model = Scripted(model=answer)
-    agent = Agent(name="buyer", model=model, tools=[preload_memory], after_agent_callback=save)
+    options |= {"tools": [preload_memory], "after_agent_callback": save}
+    agent = Agent(name="buyer", model=model, **options)
     sessions = InMemorySessionService()
     runner = Runner(app_name="shop", agent=agent, session_service=sessions, memory_service=service)
     session_id = str(time.time_ns())
@@ -68,7 +69,7 @@ def test_a_finding_reaches_a_prompt_on_another_node_until_its_agent_is_erased(te
     prompt_for("Find a supplier", MnemeshMemoryService(client, team_user="team"), answer=FINDING)
     team.await_copy(FINDING)
     planner = MnemeshMemoryService(team.planner)
-    assert f"buyer: {FINDING}" in prompt_for("When do the cells arrive?", planner, "ann")
+    assert FINDING in prompt_for("When do the cells arrive?", planner, "ann")
     team.erase_researcher()
     assert FINDING not in prompt_for("When do the cells arrive?", planner, "ann")
 
@@ -122,6 +123,44 @@ def test_events_that_repeat_earlier_words_replace_nothing(team, session_id):
     for question, answer in said:
         add_events(service, exchange(question, answer), session_id)
     assert team.texts(team.researcher, "ann") == sorted(text for pair in said for text in pair)
+
+
+@pytest.mark.parametrize(
+    "subsets",
+    [
+        [[0, 1, 2, 3, 4, 5], [0, 1, 6, 7]],
+        [[0, 1, 2, 3, 4, 5], [0, 2, 4, 6]],
+        [[7, 3], [1], [3, 4]],
+        [[0, 2, 4], [0]],
+    ],
+)
+def test_each_event_of_any_subsets_is_stored_once(team, subsets):
+    service = MnemeshMemoryService(team.researcher)
+    events = [*exchange("a", "b"), *exchange("c", "d"), *exchange("e", "f"), *exchange("g", "h")]
+    for subset in subsets:
+        add_events(service, [events[at] for at in subset])
+    given = {"abcdefgh"[at] for subset in subsets for at in subset}
+    assert team.texts(team.researcher, "ann") == sorted(given)
+    add_session(service, events)
+    assert team.texts(team.researcher, "ann") == [*"abcdefgh"]
+
+
+def test_text_parts_stay_apart_and_speech_is_stored(team):
+    parts = [Part(text=text) for text in ("Ship to Ely", "Gate 4", "\nThanks")]
+    heard = Transcription(text="Make it gate five", finished=True)
+    events = [
+        Event(author="user", content=Content(parts=parts)),
+        Event(author="user", input_transcription=heard),
+    ]
+    add_events(MnemeshMemoryService(team.researcher), events)
+    assert team.texts(team.researcher, "ann") == ["Make it gate five", "Ship to Ely Gate 4\nThanks"]
+
+
+@pytest.mark.parametrize("contents", ["default", "none"])
+def test_a_prompt_has_an_earlier_turn_of_its_session_once(team, contents):
+    questions = ["Book the harbour room", "Which room was it?"]
+    service = MnemeshMemoryService(team.researcher)
+    assert prompt_for(questions, service, "ann", include_contents=contents).count("harbour") == 1
 
 
 def test_a_session_that_exceeds_a_request_is_stored_once(team):

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import uuid
+from types import SimpleNamespace
 
 import pytest
 from agents import Agent, Runner
+from agents.memory import OpenAIResponsesCompactionSession
 from agents.testing import ScriptedModel, assistant_message
 
 from mnemesh.adapters.openai_agents import MnemeshSession
@@ -66,6 +68,33 @@ def test_each_message_of_a_chat_is_stored_once(team):
     prompt = prompt_for("Which supplier?", team.researcher, "Two", session)
     assert prompt.count("Any supplier?") == 1
     assert team.texts(team.researcher) == ["Any supplier?", "One", "Two", "Which supplier?"]
+
+
+def test_a_compaction_forgets_nothing_but_clearing_the_chat_does(team):
+    async def compact(*, input, **options):
+        kept = [each for each in input if each.get("role") == "user"]
+        return SimpleNamespace(output=[*kept, {"type": "compaction", "encrypted_content": "x"}])
+
+    ann = team.researcher.for_user("ann")
+    session = OpenAIResponsesCompactionSession(
+        "chat",
+        MnemeshSession("chat", ann, recall=True),
+        compaction_mode="input",
+        client=SimpleNamespace(responses=SimpleNamespace(compact=compact)),
+    )
+
+    async def chat():
+        for n in range(12):
+            agent = Agent(name="buyer", model=scripted(f"The code is QX-{n}"))
+            await Runner.run(agent, f"Question {n}", session=session)
+        await session.run_compaction({"force": True})
+        return await session.get_items()
+
+    assert "QX-" not in str(asyncio.run(chat()))
+    assert len(team.texts(ann)) == 24
+    assert "QX-0" in ann.context("What was the code?", 2_000, session="chat").text
+    asyncio.run(session.clear_session())
+    assert ann.list().memories == ()
 
 
 def test_the_example_of_the_manual_runs(run_example):

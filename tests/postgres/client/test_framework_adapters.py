@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any
 
 import pytest
 import trio
 
+import mnemesh
 from mnemesh.adapters.common import awaitable
 from mnemesh.adapters.langchain import MnemeshRetriever
 from mnemesh.adapters.openai_agents import MnemeshSession
@@ -148,6 +150,48 @@ async def test_a_cleared_session_is_not_recalled_and_can_go_on(port: Port, name:
         assert await recalled(client) == ["other ferry"]
         await session.add_items([said("ferry")])
         assert await recalled(client) == ["ferry", "other ferry"]
+
+    await with_client(port, talk)
+
+
+@pytest.mark.parametrize("key", [None, "ticket"])
+async def test_replaced_entries_keep_their_turns_until_a_pop_or_a_clear(
+    port: Port, key: str | None
+) -> None:
+    first, last = said("ferry one"), said("ferry two")
+    summary = {"type": "compaction"}
+
+    async def talk(client: AsyncClient) -> None:
+        session = MnemeshSession("a", client, recall=True)
+        with mnemesh.conversation(key) if key else nullcontext():
+            await session.add_items([first, said("ferry at ten", "assistant")])
+            await session.add_items([last])
+        for _ in range(2):
+            await session.replace_items([first, summary, last])
+        assert await session.get_items() == [first, summary, last]
+        assert await recalled(client) == ["ferry at ten", "ferry one", "ferry two"]
+        assert [await session.pop_item() for _ in range(4)] == [last, summary, first, None]
+        assert await recalled(client) == ["ferry at ten"]
+        await session.clear_session()
+        assert await recalled(client) == []
+        assert not await client.list_namespaces()
+
+    await with_client(port, talk)
+
+
+async def test_a_replacement_that_is_cut_short_leaves_only_the_new_entries(
+    port: Port, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def talk(client: AsyncClient) -> None:
+        session = MnemeshSession("a", client)
+        await session.add_items([said("old")])
+        with monkeypatch.context() as patch:
+            patch.setattr(client, "delete_items", None)
+            with pytest.raises(TypeError):
+                await session.replace_items([said("new")])
+        assert await session.get_items() == [said("new")]
+        assert [await session.pop_item() for _ in range(2)] == [said("new"), None]
+        assert not await client.list_namespaces()
 
     await with_client(port, talk)
 

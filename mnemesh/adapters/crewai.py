@@ -140,10 +140,14 @@ class MnemeshMemory(Memory):
 
     def _store_exchange(self, client: BlockingClient, run: Saving, path: str) -> None:
         """Store a chat as turns, so that the profile, and the TTL of conversations, apply to it."""
+        turns: list[Any] = [
+            turn_of("user", run.request),
+            turn_of("assistant", run.result, run.role),
+        ]
         append = partial(
             client.api.append_turns,
             session=key_for_turns(uuid4().hex),
-            messages=[turn_of("user", run.request), turn_of("assistant", run.result, run.role)],
+            messages=turns,
             only_new=True,
             idempotency_key=uuid4().hex,
             visibility=self.storage.visibility,

@@ -59,7 +59,8 @@ class OutageGuard:
             probe, wait_s = node.probe(self._destination)
             wait([probe], wait_s)
         if outage := node.outage:
-            return self._go_on(NodeUnavailable(outage), loss)
+            self._report(NodeUnavailable(outage), loss)
+            return None
         checks = node.checks(self._destination)
         with setting(RETRY_LIMIT_S, RETRY_S):
             running = in_thread(work)
@@ -71,7 +72,8 @@ class OutageGuard:
             if not _is_outage(error):
                 raise
             node.outage = str(error)
-            return self._go_on(error, loss)
+            self._report(error, loss)
+            return None
 
     async def acall(self, work: Callable[[], Awaitable[T]], loss: str) -> T | None:
         """The result of calls of an awaitable client."""
@@ -81,7 +83,8 @@ class OutageGuard:
             with suppress(TimeoutError):  # the probe goes on in its thread
                 await asyncio.wait_for(asyncio.wrap_future(probe), wait_s)
         if outage := node.outage:
-            return self._go_on(NodeUnavailable(outage), loss)
+            self._report(NodeUnavailable(outage), loss)
+            return None
         checks = node.checks(self._destination)
         with setting(RETRY_LIMIT_S, RETRY_S):
             running = asyncio.ensure_future(work())
@@ -93,14 +96,16 @@ class OutageGuard:
             if not _is_outage(error):
                 raise
             node.outage = str(error)
-            return self._go_on(error, loss)
+            self._report(error, loss)
+            return None
         finally:
             running.cancel()
 
-    def _go_on(self, error: ClientError, loss: str) -> None:
+    def _report(self, error: ClientError, loss: str) -> None:
         if self._strict:
             raise error
-        log.warning("mnemesh: %s, because the node is unavailable (%s)", loss, error)
+        text = f"{loss}, because the node is unavailable ({error})"
+        log.warning("mnemesh: %s", ClientError(text))  # a node's log withholds plain texts
 
 
 class _NodeState:

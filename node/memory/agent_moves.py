@@ -171,8 +171,8 @@ async def take_memories(
     _check_clock(context, max(each.memory.hlc for each in given))
     texts = {at: text for at, each in enumerate(given) if (text := each.memory.searched_text)}
     vectors, errors = await embed_each(context.embedder, texts)
-    for at, error in errors.items():
-        log.warning("memory %s arrives without a vector: %s", id_text(given[at].memory.id), error)
+    for error in errors.values():
+        log.warning("a memory arrives without a vector; `mnemesh doctor` names it: %s", error)
     stored = await context.publisher.commit(_store, context, agent_id, given, vectors)
     return len(stored), len(lines) - len(given)
 

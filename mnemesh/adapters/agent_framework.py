@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial, wraps
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from mnemesh.adapters.common import (
     CONTEXT_TOKENS,
@@ -35,6 +35,9 @@ with requires("agent-framework-core"):
     )
 
 T = TypeVar("T")
+
+NO_NAME: Final = "UnnamedAgent"
+"""What the framework gives as the author if an agent has no name."""
 
 
 class MnemeshContextProvider(ContextProvider):
@@ -87,7 +90,7 @@ class MnemeshContextProvider(ContextProvider):
         """Store what the user and the agent have said in this run."""
         replies = context.response.messages if context.response else []
         turns = [
-            turn_of(each.role, each.text, each.author_name)
+            turn_of(each.role, each.text, None if each.author_name == NO_NAME else each.author_name)
             for each in (*_unanswered(context.input_messages), *replies)
             if each.role in ("user", "assistant") and each.text.strip()
         ]

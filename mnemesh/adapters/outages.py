@@ -35,6 +35,8 @@ RETRY_S: Final = 2.5
 """Seconds for which a call is sent again, so that a short interruption loses nothing."""
 CHECK_S: Final = 0.5
 """Seconds between the probes for a slow call, and that a call waits for one during an outage."""
+MIN_WAIT_S: Final = 0.1
+"""Seconds that a call waits even for an old probe, which a node may just be answering."""
 MAX_SILENT_CHECKS: Final = 6
 """Checks in a row without a sign of life, after which a call is given up."""
 
@@ -125,7 +127,7 @@ class _NodeState:
             if self._probe is None or self._probe.done():
                 self._probe_began = time.monotonic()
                 self._probe = in_thread(lambda: self._ask(destination))
-            return self._probe, max(0.0, self._probe_began + CHECK_S - time.monotonic())
+            return self._probe, max(MIN_WAIT_S, self._probe_began + CHECK_S - time.monotonic())
 
     def checks(self, destination: Destination) -> Iterator[None]:
         """A step for each time that a call has waited CHECK_S. Raises NodeUnavailable in the end.

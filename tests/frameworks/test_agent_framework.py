@@ -126,6 +126,7 @@ def test_turns_that_a_compaction_drops_return_in_the_context(team):
 
     asyncio.run(chat())
     assert model.prompt.count("harbour") == 1
+    assert "Unnamed" not in model.prompt
 
 
 def test_a_later_agent_of_a_workflow_gets_the_context_of_the_request(team):

@@ -10,7 +10,7 @@ from typing import Final
 MIN_PAUSE_S: Final = 0.05
 MAX_PAUSE_S: Final = 0.5
 RETRY_LIMIT_S: Final[ContextVar[float]] = ContextVar("mnemesh_retry_limit_s", default=math.inf)
-"""Shortens `connect_timeout_s` for the calls of a caller that can go on without the node."""
+"""Seconds from its start after which a call is not retried, for a caller that can do without."""
 
 
 class Backoff:

@@ -90,10 +90,10 @@ class _Call:
         self._is_repeatable = is_repeatable
         self._may_send_again = True
         self._backoff: Backoff | None = None
+        self._began = time.monotonic()
 
     def send_until_answered(self) -> messages.Reply:
         """The node's final reply. Raises ClientError if the node stays unavailable."""
-        began = time.monotonic()
         while True:
             try:
                 reply = self._pool.lend(self._send_once)
@@ -102,7 +102,7 @@ class _Call:
                     raise Closed from None
                 if is_permanent(error) or not self._may_send_again:
                     raise
-                backoff = self._backoff_from(began)
+                backoff = self._backoff_from(self._began)
                 if backoff.is_over(time.monotonic()):
                     raise
                 time.sleep(backoff.next_pause_s())
@@ -138,6 +138,6 @@ class _Call:
     def _backoff_from(self, outage_began: float) -> Backoff:
         """The call's backoff; `connect_timeout_s` counts from its first outage."""
         if self._backoff is None:
-            timeout_s = min(self._destination.timeout_s, RETRY_LIMIT_S.get())
-            self._backoff = Backoff(outage_began + timeout_s)
+            deadline = outage_began + self._destination.timeout_s
+            self._backoff = Backoff(min(deadline, self._began + RETRY_LIMIT_S.get()))
         return self._backoff

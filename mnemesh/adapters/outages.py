@@ -31,6 +31,7 @@ log = logging.getLogger("mnemesh.adapters")
 
 T = TypeVar("T")
 
+OUTAGE_CODES: Final = (*TRANSIENT, "deadline", "embedding_unavailable")
 RETRY_S: Final = 2.5
 """Seconds for which a call is sent again, so that a short interruption loses nothing."""
 CHECK_S: Final = 0.5
@@ -164,5 +165,5 @@ def _state_of(destination: Destination) -> _NodeState:
 
 def _is_outage(error: ClientError) -> bool:
     """Whether the node is out of reach for now, as opposed to a refusal or a wrong setup."""
-    is_unavailable = isinstance(error, NodeUnavailable) or error.code in TRANSIENT
+    is_unavailable = isinstance(error, NodeUnavailable) or error.code in OUTAGE_CODES
     return is_unavailable and not is_permanent(error)

@@ -5,16 +5,19 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import psutil
 import pytest
+import yaml
 
 from mnemesh import AsyncClient, BlockingClient, NodeUnavailable, Refused
 from mnemesh.adapters import outages
 from mnemesh.adapters.common import awaitable
 from mnemesh.adapters.langchain import MnemeshRetriever
 from mnemesh.adapters.outages import OutageGuard
+from tests.support.embedding_server import embedding_server
 from tests.support.node_process import started, workspace
 
 __all__ = ["workspace"]
@@ -112,6 +115,21 @@ def test_a_slow_call_is_waited_for_and_a_refusal_is_raised(workspace, callers):
         for call in callers:
             with pytest.raises(Refused, match="token"):
                 call(token="wrong")
+
+
+def test_a_write_is_skipped_while_the_embedding_server_is_down(workspace, caplog):
+    file = Path(workspace, "agent.yaml")
+    with embedding_server() as server:
+        embedding = {"provider": "remote", "base_url": server.url, "model": "m", "dimensions": 32}
+        file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"embedding": embedding}))
+        with started(workspace), BlockingClient(workspace) as client:
+            guard = OutageGuard(client, strict=False)
+            remember = partial(client.remember, "The ferry leaves at nine")
+            server.fails_on = lambda text: True
+            assert guard.call(remember, "nothing was stored") is None
+            assert "embedding server" in caplog.text
+            server.fails_on = lambda text: False
+            await_return(partial(guard.call, remember, "nothing was stored"))
 
 
 def test_a_retriever_finds_nothing_during_an_outage_unless_it_is_strict(workspace, caplog):

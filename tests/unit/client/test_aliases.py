@@ -12,7 +12,8 @@ import pytest
 import mnemesh
 
 WITHOUT_EARLIER_NAME = {
-    f"mnemesh.adapters.{name}" for name in ("agent_framework", "crewai", "google_adk")
+    f"mnemesh.adapters.{name}"
+    for name in ("agent_framework", "crewai", "crewai_records", "crewai_steps", "google_adk")
 }
 """These adapters came after `node.adapters`, and cannot be imported without their frameworks."""
 

@@ -69,6 +69,17 @@ async def agent_on(node: MeshNode, name: str):
     return await (await team_on(node)).agent(name)
 
 
+async def answered_erasure(team, user_id: str):
+    """An erasure that every member has answered. Soon after a join, a link may be dialled anew."""
+    with trio.fail_after(120):
+        while True:
+            erasure = await team.erase_user(user_id)
+            causes = {each.cause for each in erasure.leftovers}
+            if causes.isdisjoint({"unconfirmed", "unanswered", "running"}):
+                return erasure
+            await trio.sleep(0.2)
+
+
 async def loner_on(node: MeshNode, name: str):
     """An agent without a project."""
     await node.services.registry.put(name)
@@ -174,14 +185,14 @@ async def test_a_member_tells_nothing_of_a_user_outside_the_shared_projects(town
     lab, office = await pair(town)
     await (await loner_on(office, "diary")).remember("Likes tea", user_id=ANN)
     team = await team_on(lab)
-    known, unknown = [await team.erase_user(each) for each in (ANN, "nobody")]
+    known, unknown = [await answered_erasure(team, each) for each in (ANN, "nobody")]
     assert known.leftovers == unknown.leftovers
     assert (known.complete, places(known)) == (False, [("unseen", "office", None)])
 
     context = office.services.erasure
     context.settings = replace(context.settings, officer_nodes=frozenset({lab.id}))
-    assert (await team.erase_user("nobody")).complete
-    (left,) = (await team.erase_user(ANN)).leftovers
+    assert (await answered_erasure(team, "nobody")).complete
+    (left,) = (await answered_erasure(team, ANN)).leftovers
     assert (left.cause, left.node, left.project) == ("stored", "office", None)
 
 

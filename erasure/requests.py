@@ -94,6 +94,7 @@ class EraseRequest:
     not_searched: tuple[NodeId, ...] = ()  # nodes that may have more data about the person
     not_found: int = 0  # of `memories`: unknown here, and not listed for another node
     group: str | None = None  # the same for all erasures that answer one person's request
+    subject_request: int | None = None  # the number of that request, if it is registered
     dry_run: bool = False  # only count
     assert_absent: bool = False  # for an unknown scope, sign its absence instead of NotFound
 

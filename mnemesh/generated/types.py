@@ -884,12 +884,21 @@ class ErasurePage(Record, frozen=True, kw_only=True):
 
 
 class ErasurePlan(Record, frozen=True, kw_only=True):
-    """What an erasure would remove, by tier, and how many records legal holds would keep."""
+    """What an erasure would remove, by tier, and how many records legal holds would keep.
+
+    For an agent or project, `recipients` names the other nodes that would erase their part, and
+    `refusal` says which node can erase it if this one cannot. `approvals` is present only if
+    `erasure.two_keys` applies.
+    """
 
     tiers: dict[str, int]
     held: int
     plan_root: str
     elsewhere: dict[str, int]
+    descriptions: dict[str, str] | None = None
+    recipients: list[str] | None = None
+    refusal: str | None = None
+    approvals: list[PendingApproval] | None = None
 
 
 class ErasureState(Record, frozen=True, kw_only=True):
@@ -2302,6 +2311,21 @@ class PastErasure(Record, frozen=True, kw_only=True):
     confirmed: bool | None = None
 
 
+class PendingApproval(Record, frozen=True, kw_only=True):
+    """A request to erase a project that waits for a second credential.
+
+    That credential repeats the request with these fields, and with the id as `approve`.
+    """
+
+    id: str
+    basis: str
+    by: str | None
+    request_date: datetime | None
+    subject_request: int | None
+    expires_at: datetime
+    is_own: bool
+
+
 class PendingStep(Record, frozen=True, kw_only=True):
     """An item that `mnemesh verify` lists as pending."""
 
@@ -2751,6 +2775,7 @@ class ReviewedErasure(Record, frozen=True, kw_only=True):
     erasure: ErasureSummary
     recipients: list[Recipient]
     certificate: ExplainedCertificate | None
+    not_searched: list[str] | None = None
 
 
 class Revoked(Record, frozen=True, kw_only=True):
@@ -3052,6 +3077,7 @@ class SubjectMatches(Record, frozen=True, kw_only=True):
     other_projects: int
     not_searched: list[UnsearchedNode]
     limit: int | None = None
+    node_name: str | None = None
     next_cursor: str | None = field(default=None, name="nextCursor")
 
 
@@ -3273,6 +3299,7 @@ class UnsearchedNode(Record, frozen=True, kw_only=True):
 
     node_id: str
     address: str | None
+    name: str | None = None
 
 
 class Usage(Record, frozen=True, kw_only=True):

@@ -18,7 +18,7 @@ import trio
 from erasure import selection
 from erasure.selection import Consent
 from erasure.user_holdings import UserHoldings
-from gossip.drivers.deletions.officer_exchange import MemberBusy, NotAnswered
+from gossip.drivers.deletions.officer_exchange import MemberBusy, NotAnswered, OfficerAsk
 from gossip.gossip_context import GossipContext
 from gossip.wire.messages import SelectionAsk, SubjectAsk, UserAsk
 from node.privacy.finder import Conditions, SubjectHoldings, SubjectPage
@@ -33,6 +33,8 @@ HOLDINGS_WAIT_S: Final = 15.0
 """How long a check for a user waits for all members together; a dial may take ten seconds."""
 ASKED_AT_ONCE: Final = 32  # members, each of which may have to be dialled
 BUSY_PAUSE_S: Final = 0.2
+BUSY_WAIT_S: Final = 15.0
+"""How long a busy member is asked again. The pages of one long search can make it busy."""
 
 
 class Officer(msgspec.Struct, frozen=True):
@@ -56,7 +58,7 @@ class Officer(msgspec.Struct, frozen=True):
         `whole`: full texts instead of their beginning. Raises NotAnswered, InvalidInput.
         """
         asked = self._question(given, after=after or b"", limit=limit, whole=whole)
-        page = _read(await self.mesh.officers.ask(member, asked), SubjectPage)
+        page = _read(await _ask_patiently(self.mesh, member, asked), SubjectPage)
         ids = [row.id for row in page.rows]
         ascend = all(one < following for one, following in pairwise([after or b"", *ids]))
         is_valid_page = ascend and len(ids) <= limit and page.next in (None, *ids[-1:])
@@ -67,7 +69,7 @@ class Officer(msgspec.Struct, frozen=True):
     async def report(self, member: NodeId, given: Conditions) -> SubjectHoldings:
         """What a member has about the person, as counts. Raises as `search`."""
         asked = self._question(given, counted=True)
-        held = _read(await self.mesh.officers.ask(member, asked), SubjectHoldings)
+        held = _read(await _ask_patiently(self.mesh, member, asked), SubjectHoldings)
         if any(not each.keys() >= {"category", "kept", "rule"} for each in held.retention):
             raise NotAnswered(UNREADABLE)
         return held
@@ -91,7 +93,7 @@ class Officer(msgspec.Struct, frozen=True):
                 only_count,
             )
             try:
-                data = await self.mesh.officers.ask(member, asked)
+                data = await _ask_patiently(self.mesh, member, asked)
                 answers[member] = await trio.to_thread.run_sync(
                     partial(selection.read_consent, self.mesh.replica.erasure, member, {*ids}, data)
                 )
@@ -158,16 +160,26 @@ async def ask_holdings(
 async def _holdings_of(
     mesh: GossipContext, member: NodeId, digest: bytes, owner_id: bytes | None
 ) -> UserHoldings:
-    """Asks again while the member is busy. Raises NotAnswered."""
+    """Raises NotAnswered."""
+    asked = UserAsk(mesh.replica.node.random_bytes(16), digest, owner_id or b"")
+    data = await _ask_patiently(mesh, member, asked)
+    try:
+        return msgspec.msgpack.decode(data, type=UserHoldings)
+    except (msgspec.MsgspecError, RecursionError) as error:
+        raise NotAnswered(UNREADABLE) from error
+
+
+async def _ask_patiently(mesh: GossipContext, member: NodeId, asked: OfficerAsk) -> bytes:
+    """A member's answer; it is asked again while it is busy. Raises as `OfficerExchange.ask`."""
+    deadline = trio.current_time() + BUSY_WAIT_S
     while True:
-        asked = UserAsk(mesh.replica.node.random_bytes(16), digest, owner_id or b"")
         try:
-            data = await mesh.officers.ask(member, asked)
-            return msgspec.msgpack.decode(data, type=UserHoldings)
+            return await mesh.officers.ask(member, asked)
         except MemberBusy:
-            await trio.sleep(BUSY_PAUSE_S)
-        except (msgspec.MsgspecError, RecursionError) as error:
-            raise NotAnswered(UNREADABLE) from error
+            if trio.current_time() >= deadline:
+                raise
+        await trio.sleep(BUSY_PAUSE_S)
+        asked = msgspec.structs.replace(asked, number=mesh.replica.node.random_bytes(16))
 
 
 def _read(data: bytes, kind: type[T]) -> T:

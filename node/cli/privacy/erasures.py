@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -160,6 +160,19 @@ def print_erasure(
     return PENDING if pending else 0
 
 
+def _conditions(plan: dict[str, Any]) -> Iterator[str]:
+    """Who else would erase an agent or project, and what would stop its erasure."""
+    if plan.get("recipients"):
+        yield f"these nodes would erase their part too: {', '.join(plan['recipients'])}"
+    if "refusal" in plan:
+        yield f"this node would refuse: {plan['refusal']}"
+    if plan.get("approvals") == []:
+        yield "a second credential would have to approve it"
+    for each in plan.get("approvals", ()):
+        stated = [f"{name} {each[name]}" for name in ("basis", "by", "request_date") if each[name]]
+        yield f"request {each['id']} waits for approval: {', '.join(stated)}"
+
+
 def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[str], str]) -> None:
     plan = answer.get("plan")
     if plan:
@@ -168,6 +181,7 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
         _print_section(head, count_lines(plan["tiers"]))
         for node_id, number in plan["elsewhere"].items():
             click.echo(f"and {number} memories held by node {safe(named(node_id))}")
+        print_lines(_conditions(plan))
         return
     receipts = answer.get("receipts") or {}
     signed = answer.get("certificate")

@@ -272,6 +272,8 @@ def _pages(
 def _node_line(place: dict[str, Any], answer: dict[str, Any] | Failure) -> dict[str, Any]:
     """The status line of a node: whether it was searched, or why not."""
     line = {"kind": "node", "node_id": place["node_id"], "address": place["address"]}
+    if place.get("name"):
+        line["name"] = place["name"]
     if isinstance(answer, Failure):
         return line | {"searched": False, "why": answer.message}
     return line | {"searched": True, "other_projects": answer["other_projects"]}
@@ -282,6 +284,8 @@ def _left_out(listed: SubjectList) -> list[str]:
     found = []
     for node_id, each in listed.nodes.items():
         name = f"node {node_id}" + (f" at {each['address']}" if each.get("address") else "")
+        if each.get("name"):
+            name += f" ({each['name']})"
         if not each["searched"]:
             found.append(f"not searched: {name}: {each['why']}")
         elif each.get("other_projects"):

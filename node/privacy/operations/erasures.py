@@ -47,6 +47,7 @@ from node.api.route import DSSE, HTML, Reply, Route
 from node.privacy.certificate_page import verified_page
 from node.privacy.operations.leftovers import checked_again
 from node.privacy.operations.names import node_names, owner_names
+from node.privacy.operations.previews import naming_key_holders, with_conditions
 from node.privacy.operations.results import (
     LedgerProof,
     SignedDocument,
@@ -251,7 +252,7 @@ async def erase(call: Call, given: EraseInput) -> ErasureStatus:
     """Erase a scope, or return its running or finished erasure."""
     found_scope = await find_scope(call, given.scope)
     if isinstance(found_scope, str):
-        return await requests.status(call.services.erasure, found_scope)
+        return await _erased_before(call, given, found_scope)
     request = replace(
         await read_request(call, given, found_scope),
         name=_name(call, found_scope) or given.scope.id,
@@ -262,18 +263,23 @@ async def erase(call: Call, given: EraseInput) -> ErasureStatus:
     if given.approve is not None:
         request = approvals.approve(given.approve, request, call.authority, wall())
     try:
-        return await start_erasure(call, request, given)
+        begun = await start_erasure(call, request)
     except ApprovalRequired as error:
         raise ApprovalRequired(
             "nothing has been erased yet: within 24 hours a second credential must repeat the "
             f"request with --approve {approvals.add(request, call.credential, wall())}"
         ) from error
     except NoSigningKey as error:
-        agents = call.services.agents
-        if agents.node_name(found_scope.id) is None:
-            raise
-        author = agents.author(found_scope.id)
-        raise NoSigningKey(f"only its own node can erase the agent {author}") from error
+        raise naming_key_holders(call.services, found_scope, error) from error
+    return await with_conditions(call, request, begun) if begun.plan else begun
+
+
+async def _erased_before(call: Call, given: RequestInput, erasure_id: str) -> ErasureStatus:
+    """The erasure of an agent that is gone already; it also answers a request registered later."""
+    asked = await _registered_request(call, given)
+    if asked is not None and not given.dry_run:
+        await call.services.db.transact(subject_requests.add_erasure, asked.number, erasure_id)
+    return await requests.status(call.services.erasure, erasure_id)
 
 
 @operation(
@@ -298,9 +304,8 @@ async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
         # Some of its memories are restricted from processing (article 18 GDPR).
         raise Conflict("only an admin or officer can erase this agent now")
     else:
-        stated = RequestInput()
-        request = replace(await read_request(call, stated, own), name=agent.name)
-        found = await start_erasure(call, request, stated)
+        request = replace(await read_request(call, RequestInput(), own), name=agent.name)
+        found = await start_erasure(call, request)
     row = await context.db.read(erasures.get, found.erasure_id or "")
     requester = requests.requester_of(context.node, call.credential.actor)
     if row is None or row.requester != requester.hex():
@@ -363,8 +368,23 @@ async def read_request(call: Call, given: RequestInput, scope: Scope) -> EraseRe
         requested_at=given.request_date,
         dry_run=given.dry_run,
     )
-    if given.subject_request is None:
+    asked = await _registered_request(call, given)
+    if asked is None:
         return request
+    return replace(
+        request,
+        basis=asked.basis if given.basis == "other" and asked.basis in BASES else given.basis,
+        by=given.by or f"request {asked.number}",
+        requested_at=given.request_date or asked.received_at,
+        group=f"request {asked.number} of {iso_time(asked.received_at)}",
+        subject_request=asked.number,
+    )
+
+
+async def _registered_request(call: Call, given: RequestInput) -> SubjectRequest | None:
+    """The data subject request that an erasure answers, if any. Raises as `read_request`."""
+    if given.subject_request is None:
+        return None
     if call.credential.bound is not None:
         raise AccessDenied("the request register requires a credential with scope 'all'")
     asked = await call.services.db.read(find_request, given.subject_request)
@@ -372,13 +392,7 @@ async def read_request(call: Call, given: RequestInput, scope: Scope) -> EraseRe
         raise Conflict(f"request {asked.number} was refused")
     if asked.identity_checked_at is None and not given.dry_run:
         raise Conflict(f"request {asked.number}: the person's identity has not been checked")
-    return replace(
-        request,
-        basis=asked.basis if given.basis == "other" and asked.basis in BASES else given.basis,
-        by=given.by or f"request {asked.number}",
-        requested_at=given.request_date or asked.received_at,
-        group=f"request {asked.number} of {iso_time(asked.received_at)}",
-    )
+    return asked
 
 
 async def find_request(tx: Tx, number: int, *, lock: bool = False) -> SubjectRequest:
@@ -389,14 +403,14 @@ async def find_request(tx: Tx, number: int, *, lock: bool = False) -> SubjectReq
     return found
 
 
-async def start_erasure(call: Call, request: EraseRequest, given: RequestInput) -> ErasureStatus:
+async def start_erasure(call: Call, request: EraseRequest) -> ErasureStatus:
     """Begin an erasure, or return that of the same scope. Raises as `requests.intend`."""
     context = call.services.erasure
     started = await requests.intend(context, request)  # commits the intent to erase
     if isinstance(started, ErasureStatus):
         return started
-    if given.subject_request is not None:
-        await context.db.transact(subject_requests.add_erasure, given.subject_request, started)
+    if request.subject_request is not None:
+        await context.db.transact(subject_requests.add_erasure, request.subject_request, started)
     found = await requests.status(context, started)
     if reached(found.state, State.CERTIFIED):
         return await requests.erase(context, request)

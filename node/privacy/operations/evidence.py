@@ -33,6 +33,7 @@ from node.privacy.operations.erasures import (
     READERS,
     ErasureId,
     ErasureSummary,
+    check_access,
     erasures_of_request,
     summaries,
 )
@@ -101,6 +102,7 @@ class ReviewedErasure(Result):
     erasure: ErasureSummary
     recipients: list[Recipient]
     certificate: ExplainedCertificate | None
+    not_searched: Omittable[list[str]] = UNSET  # ids of the nodes that a list's search left out
 
 
 class EvidenceReview(Result):
@@ -133,8 +135,11 @@ async def review_erasure(call: Call, given: ErasureId) -> EvidenceReview:
         answers = statuses[summary.erasure_id].recipients
         recipients = [Recipient(node_id.hex(), status) for node_id, status in answers]
         verdicts.append(verdict)
-        reviewed.append(ReviewedErasure(summary, recipients, certificate))
+        row = await check_access(call, summary.erasure_id)
+        not_searched = row.config.get("not_searched", [])
+        reviewed.append(ReviewedErasure(summary, recipients, certificate, not_searched or UNSET))
         involved.update(each.node_id for each in recipients)
+        involved.update(not_searched)
         if certificate is not None:
             involved.add(certificate.node_id)
     names = node_names(call.services)

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from erasure.erasure_context import State, reached
-from erasure.offline.glossary import DATA_IS_LEFT, EXACT_IDS
+from erasure.offline.glossary import DATA_IS_LEFT, EXACT_IDS, TIERS
 from erasure.offline.signed_json import Envelope
 from erasure.requests import ErasureStatus, LeftoverCause
 from node.api.inputs import Input
@@ -64,13 +64,37 @@ class HeldRecord(Result):
     ground: str | None
 
 
+class PendingApproval(Result):
+    """A request to erase a project that waits for a second credential.
+
+    That credential repeats the request with these fields, and with the id as `approve`.
+    """
+
+    id: str
+    basis: str
+    by: str | None
+    request_date: Time | None
+    subject_request: int | None
+    expires_at: Time
+    is_own: bool  # whether the caller made it, and so cannot approve it
+
+
 class ErasurePlan(Result):
-    """What an erasure would remove, by tier, and how many records legal holds would keep."""
+    """What an erasure would remove, by tier, and how many records legal holds would keep.
+
+    For an agent or project, `recipients` names the other nodes that would erase their part, and
+    `refusal` says which node can erase it if this one cannot. `approvals` is present only if
+    `erasure.two_keys` applies.
+    """
 
     tiers: dict[str, int]
     held: int
     plan_root: str
     elsewhere: dict[str, int]  # memories at other nodes, by node id
+    descriptions: Omittable[dict[str, str]] = msgspec.UNSET  # of the tiers that have records
+    recipients: Omittable[list[str]] = msgspec.UNSET
+    refusal: Omittable[str] = msgspec.UNSET
+    approvals: Omittable[list[PendingApproval]] = msgspec.UNSET
 
 
 class LeftoverInfo(Result):
@@ -166,6 +190,11 @@ def _if_signed(data: bytes | None) -> SignedDocument | None:
     return None if data is None else signed_document(data)
 
 
+def _plan(counted: Mapping[str, Any]) -> ErasurePlan:
+    tiers = [name for name, count in counted["tiers"].items() if count]
+    return ErasurePlan(**counted, descriptions={name: TIERS.get(name, name) for name in tiers})
+
+
 def _nothing_found(erasure: ErasureStatus) -> str:
     """The sentences for a request that has matched no record."""
     if erasure.leaves_data:
@@ -217,7 +246,7 @@ def erasure_info(erasure: ErasureStatus, services: Services | None = None) -> Er
         waits_for=erasure.waits_for,
         absence=_if_signed(erasure.absence),
         held=[HeldRecord(id_text(one.id), one.hold_id, one.ground) for one in erasure.held],
-        plan=msgspec.convert(erasure.plan, ErasurePlan) if erasure.plan else None,
+        plan=_plan(erasure.plan) if erasure.plan else None,
         nodes=[NamedNode(one, names[one]) for one in involved if one in names],
         notice=_nothing_found(erasure) if erasure.found_nothing else msgspec.UNSET,
         related=[*erasure.related] or msgspec.UNSET,

@@ -37,13 +37,14 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation, project_label
-from node.api.results import CursorPage, Result, Time, UsedLimit
+from node.api.results import CursorPage, Omittable, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.forget import checked_filters
 from node.privacy.finder import Conditions
 from node.privacy.members import Officer
 from node.privacy.operations.erasures import RequestInput, read_request, start_erasure
 from node.privacy.operations.holdings import Holdings, describe_holdings
+from node.privacy.operations.names import node_names
 from node.privacy.operations.results import begun_erasure
 from node.search.operations.recall import OwnFilters, resolve_filters
 from node.search.query import MAX_QUERY_CHARACTERS
@@ -150,6 +151,7 @@ class UnsearchedNode(Result):
 
     node_id: str
     address: str | None
+    name: Omittable[str | None] = UNSET  # nodes before 0.8 do not send it
 
 
 class SubjectMatchInfo(Result):
@@ -175,6 +177,7 @@ class SubjectMatches(CursorPage):
     other_projects: int
     not_searched: list[UnsearchedNode]
     limit: UsedLimit = UNSET
+    node_name: Omittable[str | None] = UNSET  # nodes before 0.8 do not send it
 
 
 class SubjectReport(Holdings):
@@ -219,6 +222,7 @@ async def search_subject(call: Call, given: SubjectSearchInput) -> SubjectMatche
         other_projects=found.other_projects,
         not_searched=[] if member else _unsearched(call),
         limit=given.limit,
+        node_name=node_names(services).get(node_id.hex()),
         next_cursor=UNSET if found.next is None else id_text(found.next),
     )
 
@@ -248,7 +252,11 @@ async def report_subject(call: Call, given: SubjectInput) -> SubjectReport:
 
 
 def _unsearched(call: Call) -> list[UnsearchedNode]:
-    return [UnsearchedNode(one.node_id.hex(), one.address or None) for one in _other_members(call)]
+    names = node_names(call.services)
+    return [
+        UnsearchedNode(each.node_id.hex(), each.address or None, names.get(each.node_id.hex()))
+        for each in _other_members(call)
+    ]
 
 
 @operation(
@@ -286,7 +294,7 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
         not_searched=not_searched,
         not_found=await call.services.db.read(_count_unknown, sorted({*ids} - foreign)),
     )
-    return await start_erasure(call, request, given)
+    return await start_erasure(call, request)
 
 
 async def _check_owner(call: Call, given: EraseSelectionInput) -> None:

@@ -307,7 +307,7 @@ async def _erase(
     request = await read_request(call, given, user)
     request = replace(request, assert_absent=given.assert_absent, group=request.group or group)
     try:
-        return await start_erasure(call, request, given)
+        return await start_erasure(call, request)
     except NoSigningKey as error:
         project = call.services.access.current.projects.get(user.owner.id)
         if project is None:

@@ -3,12 +3,13 @@ import { T } from "./texts.js";
 
 const STORED = "mnemesh.key";
 
-/** A refused request, with the status (0 without an answer) and the code of the API. */
+/** A refused request, with the status (0 without an answer), the code of the API, and when to try again. */
 export class Refused extends Error {
-  constructor(status, said) {
+  constructor(status, said, waitSeconds = 0) {
     super(said.error || T.refused(status));
     this.status = status;
     this.code = said.code;
+    this.waitSeconds = waitSeconds;
   }
 }
 
@@ -45,15 +46,28 @@ async function ask(method, path, { query = {}, body, as = "json" } = {}) {
     throw new Refused(0, { error: T.unreachable });
   }
   if (answer.status === 401) dispatchEvent(new Event(ENDED));
-  if (!answer.ok) throw new Refused(answer.status, await answer.json().catch(() => ({})));
+  if (!answer.ok) throw new Refused(answer.status, await answer.json().catch(() => ({})), Number(answer.headers.get("Retry-After")));
   return answer[as]();
 }
 
 export const get = (path, query) => ask("GET", path, { query });
+export const getText = (path) => ask("GET", path, { as: "text" });
 export const getMetrics = (...names) => ask("GET", "/metrics", { query: { name: names.join() }, as: "text" });
 export const remove = (path, query) => ask("DELETE", path, { query });
 export const post = (path, body) => ask("POST", path, { body });
 export const postForFile = (path, body) => ask("POST", path, { body, as: "blob" });
+
+/** The items under `field` of all pages of a list. */
+export async function getAll(path, field, query = { limit: 200 }) {
+  const items = [];
+  let cursor;
+  do {
+    const page = await get(path, { ...query, cursor });
+    items.push(...page[field]);
+    cursor = page.nextCursor;
+  } while (cursor);
+  return items;
+}
 
 /** Save a blob as a file. */
 export function save(blob, name) {

@@ -13,7 +13,7 @@ export const Certificate = ({ erasure, certificate, nameOf }) => html`<section c
   <p class="quiet">${C.about} ${certificate.addenda > 0 && C.addenda(certificate.addenda)}</p>
   <${Facts} of=${[
     [C.signer, html`<bdi title=${certificate.node_id}>${nameOf(certificate.node_id)}</bdi>`],
-    [T.eraseUser.basis, T.bases[certificate.basis]],
+    [T.erasureForm.basis, T.bases[certificate.basis]],
     [T.erasures.asked, erasure.requested_at.slice(0, 10)],
     [C.completed, `${certificate.completed_at.slice(0, 16).replace("T", " ")} UTC`],
   ]} />

@@ -1,11 +1,12 @@
 /** Erases a user once their id has been typed again, and links to the evidence. */
 import { html, useState } from "./vendor/preact.js";
-import { get, post } from "./api.js";
-import { Choice, Fault, Marked, isWhole, localTime, may, useAnswer } from "./parts.js";
+import { post } from "./api.js";
+import { ErasureForm } from "./erasure_form.js";
+import { Choice, Fault, Marked, isWhole, may, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
+import { Panel } from "./work.js";
 
 const E = T.eraseUser;
-const MOST_REQUESTS = 200;
 
 /** The ids that an erasure or its dry run names as other spellings, whose data stays. */
 export function OtherSpellings({ erasure }) {
@@ -32,7 +33,8 @@ export const Erased = ({ erasure, me }) => html`<p role="status">${erasure.notic
   ${erasure.certificate && erasure.confirmed === false && `${E.unconfirmed} `}
   ${may(me, "erase") && html`<a href=${`#/erasures?id=${erasure.erasure_id}`}>${E.evidence}</a>`}</p>
   <${Leftovers} of=${erasure} />
-  <${OtherSpellings} erasure=${erasure} />`;
+  <${OtherSpellings} erasure=${erasure} />
+  ${may(me, "erase") && html`<p>${E.mentionsStay} <a href="#/erasures?tab=person">${E.findMentions}</a></p>`}`;
 
 /**
  * For whom the key may erase a user, given the names of agents and projects, the narrowest first.
@@ -47,75 +49,23 @@ export function ownerChoices(me, agents, projects) {
   return me.claims.scope.project ? ofProjects : ofAgents;
 }
 
-/** The open requests of the register, if the key may read it. */
-function useOpenRequests(me) {
-  const found = useAnswer(async () => may(me, "erase") && isWhole(me) && get("/api/requests", { limit: MOST_REQUESTS }), []);
-  return found.data?.requests || [];
-}
-
-/** The basis and date of a request, unless the register has them. */
-function RequestFields({ registered }) {
-  const today = localTime().slice(0, 10);
-  if (registered) {
-    return html`<p>${E.registered(registered)}</p>
-      ${!registered.identity_checked_at && html`<label class="tick"><input type="checkbox" required />${E.identity}</label>`}`;
-  }
-  return html`<label>${E.basis}<select name="basis">
-      ${Object.entries(T.bases).map(([value, text]) => html`<option value=${value}>${text}</option>`)}</select></label>
-    <label>${E.received}<input name="received" type="date" max=${today} defaultValue=${today} /></label>`;
-}
-
-/** The fields of an erasure that describe its request. Records the check of a person's identity. */
-async function describeRequest(form, registered) {
-  if (!registered) {
-    const received = form.get("received");
-    const isEarlier = received && received < localTime().slice(0, 10);
-    return { basis: form.get("basis"), request_date: isEarlier ? received : undefined };
-  }
-  if (!registered.identity_checked_at) await post(`/api/requests/${registered.request}`, { identity_checked: true });
-  return { subject_request: registered.request };
-}
-
-/** `erased` gets the erasure once it has begun. */
-export function EraseUser({ user, choices, me, erased, cancel }) {
-  const [busy, work] = useState(false);
-  const [typed, type] = useState("");
-  const [ticket, enterTicket] = useState("");
-  const [fault, fail] = useState(null);
+/** `erased` gets a list with the erasure once it has begun, and the person's id as `names`. */
+export function EraseUser({ user, choices, me, answering, erased, cancel }) {
   const [chosen, choose] = useState(choices[0].label);
-  const requests = useOpenRequests(me);
-  const registered = requests.find((each) => each.reference === ticket.trim());
   const { fields } = choices.find((each) => each.label === chosen);
   const listsUsers = may(me, "erase") || may(me, "all_users");
   const dryRun = useAnswer(async () => listsUsers && post("/api/erasures/user", { user_id: user, dry_run: true, ...fields }), [user, chosen]);
-  const submit = async (event) => {
-    event.preventDefault();
-    work(true);
-    try {
-      const request = await describeRequest(new FormData(event.target), registered);
-      erased(await post("/api/erasures/user", { user_id: user, by: ticket.trim() || undefined, wait: false, ...fields, ...request }));
-    } catch (error) {
-      fail(error);
-      work(false);
-    }
+  const erase = async (request) => {
+    const begun = await post("/api/erasures/user", { user_id: user, wait: false, ...fields, ...request });
+    erased([begun], { names: [user] });
   };
-  return html`<section class="warning" aria-label=${E.title}>
+  return html`<${Panel} title=${E.title}>
     <p>${E.ask(chosen)} ${fields.all_agents ? E.onlyThisNode : E.onlyThese}</p>
     <${Leftovers} of=${dryRun.data} />
     <${OtherSpellings} erasure=${dryRun.data} />
-    <form class="ask" onSubmit=${submit}>
+    <${ErasureForm} me=${me} answering=${answering} names=${[user]} word=${user} label=${E.confirm} erase=${erase} cancel=${cancel}>
       ${choices.length > 1 && html`<${Choice} label=${E.whose} value=${chosen} options=${choices.map(({ label }) => [label, label])} change=${choose} />`}
-      <label>${E.ticket}<input list="tickets" autocomplete="off" maxlength="200" value=${ticket} onInput=${(event) => enterTicket(event.target.value)} /></label>
-      <datalist id="tickets">${requests.map((each) => html`<option value=${each.reference} />`)}</datalist>
-      <${RequestFields} registered=${registered} />
-      <p class=${`line ${ticket.toLowerCase().includes(user.toLowerCase()) ? "fault" : "quiet"}`}>${E.ticketStays}</p>
-      <label class="grow">${E.confirm}<input autocomplete="off" value=${typed} onInput=${(event) => type(event.target.value)} /></label>
-      <button class="danger" disabled=${asSeen(typed) !== asSeen(user) || !typed || busy}>${E.yes}</button>
-      <button class="plain" type="button" onClick=${cancel}>${E.no}</button>
-    </form>
-    ${(fault || dryRun.fault) && html`<${Fault} fault=${fault || dryRun.fault} />`}
-  </section>`;
+    <//>
+    ${dryRun.fault && html`<${Fault} fault=${dryRun.fault} />`}
+  <//>`;
 }
-
-/** An id without the differences that nobody can see, and so cannot type again. */
-const asSeen = (id) => id.normalize().replace(/\p{Cf}/gu, "").replace(/\s+/g, " ").trim();

@@ -7,6 +7,7 @@ import { ErasureTable } from "./erasure_table.js";
 import { MeshDrawing, useMesh } from "./mesh_drawing.js";
 import { Action, Answer, Bullets, Marked, Table, isWhole, may, short, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
+import { Progress as Running } from "./work.js";
 
 const EVERY_S = 5;
 const V = T.evidence;
@@ -16,6 +17,14 @@ const TONES = { acked: "done", never_had: "done", expelled: "plain" };
 const answerOf = (status) => V.answers[status] || V.answers.unreachable;
 const placeOf = (id) => `/api/erasures/${encodeURIComponent(id)}`;
 const pendingOf = (certificate, kind) => certificate.pending.filter((each) => each.kind === kind);
+
+const nameIn = (review, nodeId) => review.nodes.find((each) => each.node_id === nodeId)?.name || short(nodeId);
+
+/** The names of the nodes that none of the searches behind a request's erasures has covered. */
+export function unsearchedNodes(review) {
+  const missed = review.erasures.filter(({ erasure }) => erasure.kind === "selection").map((each) => each.not_searched ?? []);
+  return (missed[0] ?? []).filter((id) => missed.every((ids) => ids.includes(id))).map((id) => nameIn(review, id));
+}
 
 /** The verifier's result in words. Waiting completes neither a peer's evidence nor a lone node's. */
 function resultText(result, erasures) {
@@ -82,25 +91,29 @@ function OtherNodes({ recipients, nameOf, me }) {
     ]} />`;
 }
 
-function Review({ id, review, reload, me }) {
+function Review({ id, review, reload, me, followUp }) {
   const reviewed = review.erasures.find((each) => each.erasure.erasure_id === id);
   const { erasure, certificate, recipients } = reviewed;
-  const nameOf = (nodeId) => review.nodes.find((each) => each.node_id === nodeId)?.name || short(nodeId);
+  const nameOf = (nodeId) => nameIn(review, nodeId);
+  const unsearched = unsearchedNodes(review);
   const awaitsRewrite = certificate && pendingOf(certificate, "physical").some((each) => each.node_id === review.node_id);
   const rewrite = () => post(`${placeOf(id)}/physical`, {}).then(reload).then(() => "");
   return html`<h1><bdi>${V.heading(erasure.ticket)}</bdi></h1>
     <${Leftovers} of=${review} />
+    ${unsearched.length > 0 && html`<p class="fault" role="note" aria-label=${V.unsearched}><strong>${V.mayBeLeft(unsearched)}</strong></p>`}
+    ${followUp(erasure)}
     <${ErasureTable} rows=${review.erasures.map((each) => each.erasure)} chosen=${id} />
     <${Download} review=${review} />
     <h2>${V.about(T.erasures.subject(erasure))}</h2>
-    ${certificate ? html`<${Progress} reviewed=${reviewed} nameOf=${nameOf} />` : html`<p>${V.running}</p>`}
+    ${certificate ? html`<${Progress} reviewed=${reviewed} nameOf=${nameOf} />` : html`<${Running} text=${V.running} />`}
     ${awaitsRewrite && may(me, "erase") && isWhole(me) && html`<p class="row">
       <${Action} kind="plain" act=${rewrite}>${V.rewrite}<//><span class="said quiet">${V.rewriteBlocks}</span></p>`}
     ${recipients.length > 0 && html`<${OtherNodes} recipients=${recipients} nameOf=${nameOf} me=${me} />`}
     ${certificate && html`<${Certificate} erasure=${erasure} certificate=${certificate} nameOf=${nameOf} />`}`;
 }
 
-export function Evidence({ id, me }) {
+/** `followUp` gets the erasure's summary, and shows what can be done next. */
+export function Evidence({ id, me, followUp }) {
   const found = useAnswer(() => get(`${placeOf(id)}/review`), [id], EVERY_S);
-  return html`<${Answer} of=${found}>${(review) => html`<${Review} id=${id} review=${review} reload=${found.reload} me=${me} />`}<//>`;
+  return html`<${Answer} of=${found}>${(review) => html`<${Review} id=${id} review=${review} reload=${found.reload} me=${me} followUp=${followUp} />`}<//>`;
 }

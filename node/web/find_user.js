@@ -18,7 +18,7 @@ async function search(contains) {
 }
 
 /** One user with the agents that have their data; a user without any can still be erased. */
-function FoundUser({ user: { user_id: id, agents: holders }, found, me, erased }) {
+function FoundUser({ user: { user_id: id, agents: holders }, found, me, answering, erased }) {
   const [asking, ask] = useState(false);
   const agents = found.agents.filter((name) => !holders.length || holders.some((each) => each.name === name));
   const widestFirst = ownerChoices(me, agents, found.projects).reverse();
@@ -41,7 +41,7 @@ function FoundUser({ user: { user_id: id, agents: holders }, found, me, erased }
       [F.otherRecords, (row) => number(row.other_records), "number"],
     ]} />
     ${asking && !holders.length && html`<p class="quiet">${F.erasedBefore}</p>`}
-    ${asking && html`<${EraseUser} user=${id} choices=${choices} me=${me} erased=${erased} cancel=${() => ask(false)} />`}
+    ${asking && html`<${EraseUser} user=${id} choices=${choices} me=${me} answering=${answering} erased=${erased} cancel=${() => ask(false)} />`}
   </article>`;
 }
 
@@ -52,7 +52,7 @@ function Matches({ found, ...given }) {
     ${users.map((user) => html`<${FoundUser} key=${user.user_id} user=${user} found=${found} ...${given} />`)}`;
 }
 
-export function FindUser({ me, erased }) {
+export function FindUser(given) {
   const [asked, ask] = useState(null);
   const found = useAnswer(async () => asked && search(asked.text), [asked]);
   const submit = (event) => {
@@ -64,6 +64,6 @@ export function FindUser({ me, erased }) {
       <label class="grow">${F.label}<input name="user" type="search" required pattern=".*\\S.*" autocomplete="off" maxlength="256" /></label>
       <button>${F.submit}</button>
     </form>
-    ${asked && html`<${Answer} of=${found}>${(data) => html`<${Matches} found=${data} me=${me} erased=${erased} />`}<//>`}
+    ${asked && html`<${Answer} of=${found}>${(data) => html`<${Matches} found=${data} ...${given} />`}<//>`}
   </section>`;
 }

@@ -1,7 +1,7 @@
 /** The frame of the page: login, navigation and the view that the address names. */
 import { html, render, useEffect, useState } from "./vendor/preact.js";
 import { ENDED, get, keepKey, keptKey, takeKey } from "./api.js";
-import { Answer, Fault, failed, isWhole, may } from "./parts.js";
+import { Answer, Fault, failed, isWhole, may, mayReadRegister } from "./parts.js";
 import { Selector, dropUser, mayListUsers, useScope } from "./scope.js";
 import { T } from "./texts.js";
 
@@ -21,9 +21,11 @@ const VIEWS = {
   map: reads,
   mesh: diagnoses,
   erasures: (me) => may(me, "erase") || may(me, "audit"),
+  requests: mayReadRegister,
+  holds: mayReadRegister,
 };
 /** Those about the node, to which the choice of agent and user does not apply. */
-const OF_NODE = ["mesh", "erasures"];
+const OF_NODE = ["mesh", "erasures", "requests", "holds"];
 
 /** The view and its parameters in the address: `#/recall?agent=ann`. */
 function place() {

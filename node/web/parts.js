@@ -7,6 +7,9 @@ export const may = (me, permission) => me.effectiveAccess.permissions.includes(p
 /** Whether the key is for the whole node, not for one agent or project. */
 export const isWhole = (me) => !me.claims || me.claims.scope === "all";
 
+/** Whether the key may read the requests, holds and restrictions, which are kept for the whole node. */
+export const mayReadRegister = (me) => isWhole(me) && (may(me, "erase") || may(me, "audit"));
+
 /**
  * The answer of `load`, which is called again when `inputs` change, on `reload`, and every `seconds`
  * while the tab is visible. An answer to an earlier call never replaces that of a later one.
@@ -149,6 +152,12 @@ export function localTime() {
   return clock(Date.now() + east * 60000).slice(0, 19) + (east < 0 ? "-" : "+") + clock(Math.abs(east) * 60000).slice(11, 16);
 }
 
+/** The user's date, as date fields have it. */
+export const today = () => localTime().slice(0, 10);
+
+/** A date before today; otherwise nothing, for which the node takes the present. */
+export const earlierDay = (day) => (day && day < today() ? day : undefined);
+
 export const number = (value) => new Intl.NumberFormat("en").format(value);
 export const short = (id) => id.slice(0, 8);
 
@@ -156,6 +165,13 @@ export const short = (id) => id.slice(0, 8);
 export const Choice = ({ label, value, options, change }) =>
   html`<label>${label}<select value=${value} onChange=${(event) => change(event.target.value)}>
     ${options.map(([each, text]) => html`<option value=${each} selected=${each === value}>${text}</option>`)}
+  </select></label>`;
+
+/** A field of a form, whose `options` map values to texts. One that is `required` starts without a value. */
+export const Select = ({ label, name, options, required, change }) =>
+  html`<label>${label}<select name=${name} required=${required} onChange=${(event) => change?.(event.target.value)}>
+    ${required && html`<option value="">${T.choose}</option>`}
+    ${Object.entries(options).map(([value, text]) => html`<option value=${value}>${text}</option>`)}
   </select></label>`;
 
 /** The colour of a variable of the style sheet in a form that canvases take. */
@@ -181,10 +197,14 @@ export function useDark() {
   return dark;
 }
 
-/** Go to a view with these parameters; empty ones are left out. */
-export function go(view, parameters) {
+/** The address of a view with these parameters; empty ones are left out. */
+export function addressOf(view, parameters) {
   const given = Object.entries(parameters).filter(([, value]) => value);
-  location.hash = `#/${view}?${new URLSearchParams(given)}`;
+  return `#/${view}?${new URLSearchParams(given)}`;
+}
+
+export function go(view, parameters) {
+  location.hash = addressOf(view, parameters);
 }
 
 /** The address of a session without a user, as an agent sees it. */

@@ -1,12 +1,18 @@
 const numbers = new Intl.NumberFormat("en");
 const gib = (bytes) => numbers.format(Math.round((10 * bytes) / 2 ** 30) / 10);
-const counted = (count, one, many) => `${numbers.format(count)} ${count === 1 ? one : many}`;
+export const counted = (count, one, many) => `${numbers.format(count)} ${count === 1 ? one : many}`;
+export const listed = (names) => new Intl.ListFormat("en-GB").format(names);
 
-/** All texts of the page that are not data. */
+/** The texts of the page that are not data, except those in `officer/texts.js`. */
 export const T = {
   loading: "Loading …",
   unreachable: "The node cannot be reached. If it has stopped, start it with `mnemesh up`.",
   refused: (status) => `The node refused the request with status ${status}.`,
+  working: "Working …",
+  progress: "Progress",
+  rateLimited: (seconds) => `This token has reached its rate limit. The work goes on in ${counted(seconds, "second", "seconds")}.`,
+  cancel: "Cancel",
+  choose: "Choose …",
   navigation: "Views",
   skip: "Skip to content",
   views: {
@@ -21,6 +27,8 @@ export const T = {
     map: "Map",
     mesh: "Mesh",
     erasures: "Erasures",
+    requests: "Requests",
+    holds: "Holds",
   },
   login: {
     how: "Run this command to get a login link:",
@@ -122,18 +130,22 @@ export const T = {
     contract: "A contract",
     retention: "End of a retention period",
   },
-  eraseUser: {
-    title: "Erase this user",
-    open: "Erase this user …",
-    ask: (whose) => `This permanently deletes this user's data for ${whose}, with its copies on every node, and revokes their tokens.`,
-    onlyThese: "What other agents store for the same user stays.",
-    onlyThisNode: "What agents of other nodes store for the same user stays; erasing for their project covers that.",
+  erasureForm: {
     ticket: "Ticket",
     ticketStays: "The certificate keeps the ticket forever, so it must not name the person.",
     basis: "Legal basis",
     received: "Received on",
     registered: ({ request, received_at }) => `This answers request ${request} of ${received_at.slice(0, 10)} in the register.`,
     identity: "I have checked the person's identity",
+    yes: "Erase",
+    mayHaveBegun: "The erasure may have begun. You can safely repeat it once the node is back.",
+  },
+  eraseUser: {
+    title: "Erase this user",
+    open: "Erase this user …",
+    ask: (whose) => `This permanently deletes this user's data for ${whose}, with its copies on every node, and revokes their tokens.`,
+    onlyThese: "What other agents store for the same user stays.",
+    onlyThisNode: "What agents of other nodes store for the same user stays; erasing for their project covers that.",
     everyAgent: "all agents on this node",
     leftovers: "Data that is left",
     complete: "No agent has data under this ID any more, on this node or on another member of the project.",
@@ -146,12 +158,12 @@ export const T = {
     agent: (name) => `the agent ${name}`,
     project: (name) => `all agents in ${name}`,
     confirm: "Type the user's ID to confirm",
-    yes: "Erase",
-    no: "Cancel",
     done: "The user is erased on this node, and the certificate is signed.",
     running: "The user's memories are hidden, and the erasure is still running.",
     unconfirmed: "Not every other node has confirmed the erasure yet.",
     evidence: "Show the evidence",
+    mentionsStay: "What agents and other users have written about this person stays.",
+    findMentions: "Find what is written about this person",
   },
   close: "Close",
   sessions: {
@@ -440,6 +452,8 @@ export const T = {
     download: "Download the evidence",
     running: "The data is hidden, but there is no certificate yet.",
     ofPeer: (node) => `This erasure was requested on ${node}. Only that node has the answers of all nodes, so download the evidence there.`,
+    unsearched: "Nodes that were not searched",
+    mayBeLeft: (nodes) => `Data about the person may be left on ${listed(nodes)}, which the search did not cover.`,
     errors: "Contradictions",
     done: "Done",
     next: "What to do next",
@@ -516,19 +530,6 @@ export const T = {
     due: "Due",
     details: "Details",
     shown: "shown below",
-    requests: "Data subject requests",
-    noRequests: "No open requests.",
-    file: "Reference",
-    basis: "Basis",
-    received: "Received",
-    holds: "Legal holds",
-    noHolds: "No legal holds.",
-    covers: "Covers",
-    covered: ({ covers, name, memories }) => (name || !memories
-      ? `${covers} ${name || ""}`
-      : `${covers} (${memories} ${memories === 1 ? "memory" : "memories"})`),
-    ground: "Ground",
-    placed: "Placed by",
     rules: "Retention rules",
     aboutRules: "These rules apply to the memories of this node's agents, and the first matching rule decides. A held memory is due, but must stay for now.",
     noRules: "No rule limits the age of conversations or memories. The operator can set `retention.conversation_ttl` and `retention.rules`.",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -25,7 +25,8 @@ FAULTS: Final = """async () => (await axe.run(document, { resultTypes: ["violati
     .flatMap(({ id, nodes }) => nodes.map((each) => [id, each.html, each.failureSummary]))"""
 ACTIONS: Final = """() => {
     const root = document.querySelector("dialog[open]") || document.body;
-    const acts = (each) => each.matches("a, button, input, select, summary, .drawing, .wide")
+    const acts = (each) => each.matches("a, button, input, select, textarea, summary")
+        || each.matches(".drawing, .wide")
         || Object.keys(each.l || {}).some((name) => /^(click|pointerdown)/i.test(name));
     window.unreached = new Set([...root.querySelectorAll("*")].filter(
         (each) => acts(each) && !each.disabled && each.checkVisibility()));
@@ -51,23 +52,24 @@ COLOURED: Final = """async (png) => {
 needs_browser = pytest.mark.usefixtures("with_chromium")
 
 
-def is_fault(line: ConsoleMessage) -> bool:
+def is_fault(line: ConsoleMessage, refusals: Collection[int]) -> bool:
     """Whether a line of the console is an error that the page does not expect.
 
     It expects that a key may have ended, and that an agent has no session under a colleague's key.
     """
     has_no_session = "status of 404" in line.text and "/transcript?" in line.location["url"]
-    return line.type == "error" and "status of 401" not in line.text and not has_no_session
+    is_expected = any(f"status of {status}" in line.text for status in (401, *refusals))
+    return line.type == "error" and not is_expected and not has_no_session
 
 
 @contextmanager
-def opened(url: str, key: str) -> Iterator[Page]:
-    """The page in a browser, in which no error may occur."""
+def opened(url: str, key: str, refusals: Collection[int] = ()) -> Iterator[Page]:
+    """The page in a browser, in which no error may occur but answers with these statuses."""
     errors: list[str] = []
     with chromium() as browser:
         page = browser.new_page(viewport={"width": 1280, "height": 900})
         page.set_default_timeout(WAIT_MS)
-        page.on("console", lambda line: is_fault(line) and errors.append(line.text))
+        page.on("console", lambda line: is_fault(line, refusals) and errors.append(line.text))
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.goto(f"{url}{PREFIX}#key={key}")
         yield page
@@ -115,13 +117,15 @@ def expect_drawn(canvas: Locator) -> None:
     wait_until(is_drawn, WAIT_MS / 1000, "data on the canvas")
 
 
-async def browse(served: Edge, walk: Callable[[Page], None], key: str = "") -> None:
+async def browse(
+    served: Edge, walk: Callable[[Page], None], key: str = "", refusals: Collection[int] = ()
+) -> None:
     """Use the page in a thread, with the key of the node's user or another one."""
     key = key or served.services.workspace.credential.read_text("ascii").strip()
 
     def use() -> None:
         expect.set_options(timeout=WAIT_MS)
-        with opened(served.url, key) as page:
+        with opened(served.url, key, refusals) as page:
             walk(page)
 
     # Some calls to the browser have no timeout, so the fixture's deadline must end the wait.

@@ -2,7 +2,7 @@
 import { html, useEffect, useRef, useState } from "../vendor/preact.js";
 import { get, getMetrics } from "../api.js";
 import { readMetrics, sum } from "../metrics.js";
-import { Facts, Fault, Marked, When, colour, failed, isWhole, library, may, number, useAnswer, useDark } from "../parts.js";
+import { Facts, Fault, Marked, When, colour, failed, isWhole, library, may, mayReadRegister, number, useAnswer, useDark } from "../parts.js";
 import { Stored } from "../stored.js";
 import { T } from "../texts.js";
 
@@ -137,11 +137,11 @@ function Problem({ of, names, isWarning }) {
 async function waiting(scope, me) {
   const [proposals, requests] = await Promise.all([
     scope.agent && get("/api/ontology/proposals", { ...scope.owner, status: "pending", limit: 1 }),
-    isWhole(me) && (may(me, "erase") || may(me, "audit")) && get("/api/requests", { limit: 1 }),
+    mayReadRegister(me) && get("/api/requests", { limit: 1 }),
   ]);
   return [
     proposals?.items?.length && [T.now.proposals, `#/graph?${new URLSearchParams({ agent: scope.agent })}`],
-    requests?.requests?.length && [T.now.requests, "#/erasures"],
+    requests?.requests?.length && [T.now.requests, "#/requests"],
   ].filter(Boolean);
 }
 

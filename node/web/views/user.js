@@ -33,7 +33,7 @@ function User({ query, scope, me }) {
       </p>
     </div>
     ${totals.fault && html`<${Fault} fault=${totals.fault} />`}
-    ${asking && html`<${EraseUser} user=${scope.user} choices=${choices} me=${me} cancel=${() => ask(false)} erased=${(begun) => {
+    ${asking && html`<${EraseUser} user=${scope.user} choices=${choices} me=${me} cancel=${() => ask(false)} erased=${([begun]) => {
       dropUser();
       erased(begun);
     }} />`}

@@ -178,7 +178,7 @@ async def test_a_reader_sees_what_it_may_read_and_no_buttons_for_the_rest(served
         assert faults(page) == []
 
         page.goto(f"{served.url}{PREFIX}#key={officer}")  # in the open page
-        expect(links).to_have_text(["Erasures"])
+        expect(page.get_by_role("navigation", name="Views")).to_have_text("Erasures")
         expect(page.get_by_text("No erasures on this node.")).to_be_visible()
         expect(page.get_by_role("alert")).to_have_count(0)
         assert "key" not in page.url

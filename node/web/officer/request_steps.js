@@ -1,0 +1,38 @@
+/** When a request is due, and what has to be done for it next. */
+import { html } from "../vendor/preact.js";
+import { unsearchedNodes } from "../evidence.js";
+import { T } from "../texts.js";
+import { O } from "./texts.js";
+
+const N = O.nextSteps;
+const DAY_MS = 86_400_000;
+const SOON_DAYS = 7;
+
+export const asksForErasure = (request) => Object.hasOwn(T.bases, request.basis);
+
+/** The due day, which ends at midnight in UTC, and how far away it is. */
+export function Due({ request }) {
+  const day = request.due_at.slice(0, 10);
+  const days = Date.parse(day) / DAY_MS - Math.floor(Date.now() / DAY_MS);
+  const note = !request.decision && html` <span class=${days < SOON_DAYS ? "fault" : "quiet"}>${O.requests.daysLeft(days)}</span>`;
+  return html`<span><time datetime=${day}>${day}</time>${note}</span>`;
+}
+
+/**
+ * The next step, as a `short` text and a `long` one. Without the `reviews` of the request's
+ * erasures, it can only say that those need a look.
+ */
+export function nextStep(request, reviews) {
+  if (request.decision) return N.send;
+  if (!request.identity_checked_at) return N.identity;
+  if (!request.erasures.length) return asksForErasure(request) ? N.erase : N.rights[request.basis];
+  if (!reviews) return N.check;
+  const reviewed = reviews.flatMap((review) => review.erasures);
+  const left = [...new Set(reviewed.flatMap(({ erasure }) => erasure.left))];
+  const unsearched = [...new Set(reviews.flatMap(unsearchedNodes))];
+  if (reviewed.some(({ certificate }) => certificate?.errors.length)) return N.contradiction;
+  if (reviews.some((review) => review.leftovers?.some(({ cause }) => cause === "stored"))) return N.eraseRest;
+  if (unsearched.length) return N.searchAgain(unsearched);
+  if (reviews.some((review) => review.confirmed === false)) return N.wait(left);
+  return left.length ? N.answerWithRest(left) : N.answer;
+}

@@ -1,12 +1,14 @@
 /**
- * Finds a user among all agents, to export or erase them. It needs `erase` and not `recall`.
+ * Finds a user among all agents, to export, restrict, hold or erase them. It needs `erase` and not `recall`.
  * The id travels in request bodies only, so no address or storage of the browser keeps it.
  */
 import { html, useState } from "./vendor/preact.js";
 import { get, post } from "./api.js";
 import { EraseUser, ownerChoices } from "./erase_user.js";
 import { ExportUser } from "./export_user.js";
-import { Answer, Table, number, useAnswer } from "./parts.js";
+import { KeepUser } from "./officer/keep_user.js";
+import { O } from "./officer/texts.js";
+import { Answer, Table, isWhole, number, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 
 const F = T.findUser;
@@ -19,17 +21,26 @@ async function search(contains) {
 
 /** One user with the agents that have their data; a user without any can still be erased. */
 function FoundUser({ user: { user_id: id, agents: holders }, found, me, answering, erased }) {
-  const [asking, ask] = useState(false);
+  const [opened, open] = useState(null); // the form that is shown: "erase" or "keep"
+  const [said, say] = useState("");
+  const asking = opened === "erase";
   const agents = found.agents.filter((name) => !holders.length || holders.some((each) => each.name === name));
   const widestFirst = ownerChoices(me, agents, found.projects).reverse();
   const covered = (choice) => holders.filter(choice.covers).length;
   const choices = widestFirst.toSorted((a, b) => covered(b) - covered(a));
+  const owners = choices.filter((each) => !each.fields.all_agents);
+  const mayKeep = isWhole(me) && holders.length > 0 && owners.length > 0;
+  const kept = (sentence) => {
+    open(null);
+    say(sentence);
+  };
   return html`<article class="card" aria-label=${id}>
     <div class="title">
       <div><h3><bdi class="text">${id}</bdi></h3></div>
       ${choices.length > 0 && html`<p class="row">
         ${holders.length > 0 && html`<${ExportUser} whose=${{ user_id: id, ...widestFirst[0].fields }} />`}
-        <button class=${holders.length ? "danger" : "plain"} onClick=${() => ask(true)}>${holders.length ? T.eraseUser.open : F.anyway}</button>
+        ${mayKeep && html`<button class="plain" onClick=${() => open("keep")}>${O.keepUser.open}</button>`}
+        <button class=${holders.length ? "danger" : "plain"} onClick=${() => open("erase")}>${holders.length ? T.eraseUser.open : F.anyway}</button>
       </p>`}
     </div>
     ${UNSEEN.test(id) && html`<p class="quiet">${F.unseen}</p>`}
@@ -41,7 +52,9 @@ function FoundUser({ user: { user_id: id, agents: holders }, found, me, answerin
       [F.otherRecords, (row) => number(row.other_records), "number"],
     ]} />
     ${asking && !holders.length && html`<p class="quiet">${F.erasedBefore}</p>`}
-    ${asking && html`<${EraseUser} user=${id} choices=${choices} me=${me} answering=${answering} erased=${erased} cancel=${() => ask(false)} />`}
+    ${asking && html`<${EraseUser} user=${id} choices=${choices} me=${me} answering=${answering} erased=${erased} cancel=${() => open(null)} />`}
+    ${opened === "keep" && html`<${KeepUser} user=${id} choices=${owners} answering=${answering} finish=${kept} cancel=${() => open(null)} />`}
+    <div role="status">${said && html`<p><strong>${said}</strong></p>`}</div>
   </article>`;
 }
 

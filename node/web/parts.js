@@ -197,6 +197,12 @@ export function useDark() {
   return dark;
 }
 
+/** Give an element the focus, and scroll it to the top. */
+export function moveTo(element) {
+  element.focus({ preventScroll: true });
+  element.scrollIntoView();
+}
+
 /** The address of a view with these parameters; empty ones are left out. */
 export function addressOf(view, parameters) {
   const given = Object.entries(parameters).filter(([, value]) => value);

@@ -31,9 +31,9 @@ export function useWork() {
   return { ...state, run, submit };
 }
 
-/** A bar with its text. Without a total, it only shows that something is going on. */
+/** A bar with its text. Until a part is done, it only shows that something is going on. */
 export const Progress = ({ text, done, of }) => html`<p class="progress" role="status">
-  ${of > 1 ? html`<progress aria-label=${T.progress} value=${done} max=${of} />` : html`<progress aria-label=${T.progress} />`}
+  ${done > 0 ? html`<progress aria-label=${T.progress} value=${done} max=${of} />` : html`<progress aria-label=${T.progress} />`}
   <span>${text}</span></p>`;
 
 /** The progress, the fault or the result of `useWork`. */

@@ -52,19 +52,19 @@ COLOURED: Final = """async (png) => {
 needs_browser = pytest.mark.usefixtures("with_chromium")
 
 
-def is_fault(line: ConsoleMessage, refusals: Collection[int]) -> bool:
+def is_fault(line: ConsoleMessage, refusals: Collection[int | str]) -> bool:
     """Whether a line of the console is an error that the page does not expect.
 
     It expects that a key may have ended, and that an agent has no session under a colleague's key.
     """
     has_no_session = "status of 404" in line.text and "/transcript?" in line.location["url"]
-    is_expected = any(f"status of {status}" in line.text for status in (401, *refusals))
+    is_expected = any(f"{each} " in f"{line.text} " for each in ("status of 401", *refusals))
     return line.type == "error" and not is_expected and not has_no_session
 
 
 @contextmanager
-def opened(url: str, key: str, refusals: Collection[int] = ()) -> Iterator[Page]:
-    """The page in a browser, in which no error may occur but answers with these statuses."""
+def opened(url: str, key: str, refusals: Collection[int | str] = ()) -> Iterator[Page]:
+    """The page in a browser, in which no error may occur but these statuses or network errors."""
     errors: list[str] = []
     with chromium() as browser:
         page = browser.new_page(viewport={"width": 1280, "height": 900})
@@ -118,7 +118,7 @@ def expect_drawn(canvas: Locator) -> None:
 
 
 async def browse(
-    served: Edge, walk: Callable[[Page], None], key: str = "", refusals: Collection[int] = ()
+    served: Edge, walk: Callable[[Page], None], key: str = "", refusals: Collection[int | str] = ()
 ) -> None:
     """Use the page in a thread, with the key of the node's user or another one."""
     key = key or served.services.workspace.credential.read_text("ascii").strip()

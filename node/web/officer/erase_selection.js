@@ -6,7 +6,7 @@ import { Bullets, Fault, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
 import { Panel, Progress, withinRateLimit } from "../work.js";
 import { Preview } from "./preview.js";
-import { inPieces, selectionFields } from "./search.js";
+import { causeOf, inPieces, selectionFields } from "./search.js";
 import { O } from "./texts.js";
 
 const E = O.eraseSelection;
@@ -16,7 +16,7 @@ const SMALLEST_SPLIT = 250;
 function send(matches, { nodes, nodeName }, fields, report) {
   const request = () => post("/api/erasures/selection", { ...selectionFields(matches, nodes), ...fields });
   return withinRateLimit(request, report).catch((fault) => {
-    fault.message = fault.message.replace(/\b[0-9a-f]{32}\b/g, nodeName);
+    fault.message = `${causeOf(fault).replace(/\b[0-9a-f]{32}\b/g, nodeName)}.`;
     throw fault;
   });
 }

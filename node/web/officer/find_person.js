@@ -3,10 +3,10 @@
  * ticks are only in this component's state, so they end with it.
  */
 import { html, useEffect, useMemo, useRef, useState } from "../vendor/preact.js";
-import { Marked, Table, number, short } from "../parts.js";
+import { Marked, Table, moveTo, number, short } from "../parts.js";
 import { Progress, WorkState, useWork } from "../work.js";
 import { Matches } from "./matches.js";
-import { MOST_MATCHES, keyOf, mergeMatches, searchNode } from "./search.js";
+import { MOST_MATCHES, causeOf, isFoundBy, keyOf, mergeMatches, searchNode } from "./search.js";
 import { SelectionActions } from "./selection_actions.js";
 import { O } from "./texts.js";
 
@@ -45,7 +45,7 @@ function useSearch() {
 function stateText(node, ownId) {
   const { states, remedies } = P;
   if (node.state === "refused") return [states.refused, remedies.refused(ownId)];
-  if (node.state === "failed") return [states.failed(node.fault.message), remedies.failed];
+  if (node.state === "failed") return [states.failed(causeOf(node.fault)), remedies.failed];
   if (node.state === "partial") return [states.partial(node.otherProjects), remedies.partial];
   if (node.state === "cut") return [states.cut(MOST_MATCHES), remedies.cut];
   return [states[node.state]];
@@ -66,7 +66,7 @@ function Nodes({ nodes, retry }) {
 
 /** How many matches each name has, which shows a name that was mistyped. */
 function summary({ names, nodes }, matches) {
-  const countOf = (name) => matches.filter((each) => each.matched.some((reason) => reason.endsWith(`: ${name}`))).length;
+  const countOf = (name) => matches.filter((each) => isFoundBy(each, name)).length;
   const missed = nodes.filter((node) => node.state !== "searched").map((node) => node.name);
   return `${P.found(matches.length, names.map((name) => [name, countOf(name)]))} ${missed.length ? P.notSearched(missed) : P.allSearched(nodes.length)}`;
 }
@@ -97,16 +97,21 @@ export function FindPerson({ start, ...given }) {
     return begin(names, report);
   };
   const answered = search?.nodes.filter((node) => node.state !== "searching").length;
+  const results = useRef();
+  const isDone = Boolean(search) && !work.busy;
+  useEffect(() => isDone && moveTo(results.current), [isDone]);
   return html`<section aria-label=${P.title}>
     <form class="ask" autocomplete="off" onSubmit=${work.submit(find)}>
-      <label class="grow">${P.names}<textarea name="names" rows="3" required spellcheck=${false} defaultValue=${(start.names || []).join("\n")} /></label>
+      <label class="grow">${P.names}<textarea name="names" rows="4" required spellcheck=${false} defaultValue=${(start.names || []).join("\n")} /></label>
       <button disabled=${work.busy}>${P.submit}</button>
       <p class="line quiet">${P.help}</p>
     </form>
     ${search && work.busy
       ? html`<${Progress} text=${P.searchingNodes(answered, search.nodes.length)} done=${answered} of=${search.nodes.length} />`
       : html`<${WorkState} of=${work} />`}
-    ${search && html`<${Nodes} nodes=${search.nodes} retry=${!work.busy && (() => work.run(retry))} />`}
-    ${search && !work.busy && html`<${Review} search=${search} unticked=${unticked} untick=${untick} ...${given} />`}
+    <section tabindex="-1" ref=${results}>
+      ${search && html`<${Nodes} nodes=${search.nodes} retry=${isDone && (() => work.run(retry))} />`}
+      ${isDone && html`<${Review} search=${search} unticked=${unticked} untick=${untick} ...${given} />`}
+    </section>
   </section>`;
 }

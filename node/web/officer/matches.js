@@ -1,8 +1,8 @@
 /** The matches of a search with a tick each: in pages, and with filters to tick or untick many at once. */
-import { html, useMemo, useState } from "../vendor/preact.js";
-import { Choice, Table } from "../parts.js";
+import { html, useMemo, useRef, useState } from "../vendor/preact.js";
+import { Choice, Table, moveTo } from "../parts.js";
 import { T } from "../texts.js";
-import { keyOf } from "./search.js";
+import { isFoundBy, keyOf } from "./search.js";
 import { O } from "./texts.js";
 
 const M = O.matches;
@@ -11,6 +11,7 @@ const PASSAGE = { before: 120, length: 400 }; // characters
 
 const folded = (text) => text.normalize().toLowerCase();
 const escaped = (text) => text.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&");
+const withAny = (any, values) => [["", any], ...values.map((each) => [each, each])];
 /** An expression that captures any of these texts, and prefers the longest. */
 const anyOf = (texts) => new RegExp(`(${texts.toSorted((a, b) => b.length - a.length).map(escaped).join("|")})`, "iu");
 
@@ -33,13 +34,14 @@ function MatchText({ text, passage, words }) {
 
 /** Why a match is listed, unless its text shows that, and what is special about it. */
 function notesOf(match, restricted) {
-  const reasons = match.matched.map((reason) => reason.split(":")[0]);
-  const shown = reasons.includes("text") ? [] : [...new Set(reasons)].map((reason) => M.reasons[reason] ?? reason);
-  return [...shown, restricted.has(match.id) && M.restricted].filter(Boolean).join(" ");
+  const reasons = match.matched.map((reason) => reason.split(/: (.*)/s)); // each has a kind, and most a name
+  const inText = reasons.filter(([kind]) => kind === "text").map(([, name]) => name);
+  const notes = reasons.filter(([, name]) => !inText.includes(name)).map(([kind, name]) => M.reasons[kind]?.(name) ?? kind);
+  return [...new Set(notes), restricted.has(match.id) && M.restricted].filter(Boolean).join(" ");
 }
 
 export function Matches({ matches, selection: { names, unticked, nodeName }, restricted, untick }) {
-  const [filter, changeFilter] = useState({ text: "", author: "", ticks: "" });
+  const [filter, changeFilter] = useState({ text: "", name: "", author: "", ticks: "" });
   const [wantedPage, turn] = useState(0);
   const setFilter = (change) => {
     changeFilter({ ...filter, ...change });
@@ -51,6 +53,7 @@ export function Matches({ matches, selection: { names, unticked, nodeName }, res
   const wanted = folded(filter.text.trim());
   const listed = matches
     .filter((_, index) => foldedTexts[index].includes(wanted))
+    .filter((each) => !filter.name || isFoundBy(each, filter.name))
     .filter((each) => !filter.author || authorOf(each) === filter.author)
     .filter((each) => !filter.ticks || isTicked(each) === (filter.ticks === "ticked"));
   const pages = Math.max(1, Math.ceil(listed.length / PAGE));
@@ -73,10 +76,16 @@ export function Matches({ matches, selection: { names, unticked, nodeName }, res
     <${MatchText} text=${match.text} passage=${passage} words=${words} />
     <div class="quiet">${notesOf(match, restricted)}</div></div>`;
   const authors = [...new Set(matches.map(authorOf))].sort();
+  const table = useRef();
+  const goOn = () => {
+    turn(page + 1);
+    moveTo(table.current);
+  };
 
   return html`<div class="row">
       <label class="grow">${M.contains}<input type="search" autocomplete="off" spellcheck=${false} value=${filter.text} onInput=${(event) => setFilter({ text: event.target.value })} /></label>
-      <${Choice} label=${M.writtenBy} value=${filter.author} options=${[["", M.anyAuthor], ...authors.map((each) => [each, each])]} change=${(author) => setFilter({ author })} />
+      ${names.length > 1 && html`<${Choice} label=${M.foundBy} value=${filter.name} options=${withAny(M.anyName, names)} change=${(name) => setFilter({ name })} />`}
+      <${Choice} label=${M.writtenBy} value=${filter.author} options=${withAny(M.anyAuthor, authors)} change=${(author) => setFilter({ author })} />
       <${Choice} label=${M.show} value=${filter.ticks} options=${Object.entries(M.ticks)} change=${(ticks) => setFilter({ ticks })} />
     </div>
     <p class="row">
@@ -86,11 +95,12 @@ export function Matches({ matches, selection: { names, unticked, nodeName }, res
         <button class="plain" onClick=${() => turn((page + pages - 1) % pages)}>${M.previous}</button>
         <button class="plain" onClick=${() => turn((page + 1) % pages)}>${M.next}</button>`}
     </p>
-    <${Table} name=${M.title} rows=${rows} none=${M.none} columns=${[
+    <section tabindex="-1" ref=${table}><${Table} name=${M.title} rows=${rows} none=${M.none} columns=${[
       [M.selected, tickBox],
       [M.text, textCell, "main"],
       [M.agent, ({ match }) => html`<bdi class="ticket">${match.agent}</bdi>`],
       [M.node, ({ match }) => html`<bdi class="ticket" title=${match.node_id}>${nodeName(match.node_id)}</bdi>`],
       [M.written, ({ match }) => html`<time datetime=${match.created_at}>${match.created_at.slice(0, 10)}</time>`],
-    ]} />`;
+    ]} /></section>
+    ${page + 1 < pages && html`<p><button class="plain" onClick=${goOn}>${M.more}</button></p>`}`;
 }

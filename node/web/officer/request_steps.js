@@ -1,6 +1,6 @@
 /** When a request is due, and what has to be done for it next. */
 import { html } from "../vendor/preact.js";
-import { unsearchedNodes } from "../evidence.js";
+import { silentNodes, unsearchedNodes } from "../evidence.js";
 import { T } from "../texts.js";
 import { O } from "./texts.js";
 
@@ -25,14 +25,20 @@ export function Due({ request }) {
 export function nextStep(request, reviews) {
   if (request.decision) return N.send;
   if (!request.identity_checked_at) return N.identity;
-  if (!request.erasures.length) return asksForErasure(request) ? N.erase : N.rights[request.basis];
-  if (!reviews) return N.check;
+  if (!request.erasures.length) return N.rights[request.basis] ?? (request.basis.startsWith("gdpr") ? N.erase : N.eraseNamed);
+  return reviews?.length ? stepAfterErasures(reviews) : N.check;
+}
+
+function stepAfterErasures(reviews) {
   const reviewed = reviews.flatMap((review) => review.erasures);
-  const left = [...new Set(reviewed.flatMap(({ erasure }) => erasure.left))];
+  const kinds = new Set(reviewed.map(({ erasure }) => erasure.kind));
   const unsearched = [...new Set(reviews.flatMap(unsearchedNodes))];
-  if (reviewed.some(({ certificate }) => certificate?.errors.length)) return N.contradiction;
+  const silent = [...new Set(reviews.flatMap(silentNodes))];
+  if (reviewed.some(({ certificate }) => !certificate)) return N.running;
+  if (reviewed.some(({ certificate }) => certificate.errors.length)) return N.contradiction;
   if (reviews.some((review) => review.leftovers?.some(({ cause }) => cause === "stored"))) return N.eraseRest;
   if (unsearched.length) return N.searchAgain(unsearched);
-  if (reviews.some((review) => review.confirmed === false)) return N.wait(left);
-  return left.length ? N.answerWithRest(left) : N.answer;
+  if (silent.length) return N.wait(silent);
+  if (kinds.has("user") && !kinds.has("selection")) return N.answerForUser;
+  return reviewed.some(({ erasure }) => erasure.left.length) ? N.answerWithRest : N.answer;
 }

@@ -40,6 +40,12 @@ export async function searchNode(names, member, report) {
 /** A memory that two members report is listed for each, since one of the reports may be false. */
 export const keyOf = (match) => `${match.node_id}/${match.id}`;
 
+/** Whether a match was found by this line of the search. */
+export const isFoundBy = (match, name) => match.matched.some((reason) => reason.endsWith(`: ${name}`));
+
+/** A fault's message without its closing advice to run a command, which an officer's token may not. */
+export const causeOf = (fault) => fault.message.replace(/; see `mnemesh members`$|\.$/, "");
+
 /** The matches of all nodes, oldest first. A member's memory with a copy here is listed once. */
 export function mergeMatches([own, ...members]) {
   const here = new Set(own.matches.map((each) => each.id));

@@ -1,10 +1,11 @@
 /** What an officer can do with the ticked matches: export, restrict, lift, hold or erase them. */
 import { html, useState } from "../vendor/preact.js";
 import { post, save } from "../api.js";
-import { Bullets, Fault, Select, mayReadRegister, today, useAnswer } from "../parts.js";
+import { Bullets, Fault, mayReadRegister, useAnswer } from "../parts.js";
 import { Confirm, Panel, withinRateLimit } from "../work.js";
 import { T } from "../texts.js";
 import { EraseSelection } from "./erase_selection.js";
+import { HoldFields, holdFacts } from "./hold_form.js";
 import { lift, restrict, restrictedMemories } from "./restrictions.js";
 import { listFile } from "./search.js";
 import { O } from "./texts.js";
@@ -52,14 +53,12 @@ function Hold({ selection, answering, finish, cancel }) {
   const sentences = leftOut(selection, O.hold.elsewhere);
   if (!memories.length) return html`<${NotHere} title=${O.hold.title} sentences=${sentences} cancel=${cancel} />`;
   const act = async (form, report) => {
-    const body = { memories, ground: form.ground, by: form.by.trim() || undefined, review_date: form.review || undefined };
+    const body = { memories, ...holdFacts(form) };
     finish(O.hold.done(await withinRateLimit(() => post("/api/holds", body), report)), sentences);
   };
   return html`<${Confirm} texts=${{ ...O.hold, ask: O.hold.ask(memories.length) }} act=${act} cancel=${cancel}>
     <${LeftOut} sentences=${sentences} />
-    <${Select} label=${O.holds.ground} name="ground" options=${O.holdGrounds} required />
-    <label>${O.hold.by}<input name="by" autocomplete="off" maxlength="200" defaultValue=${answering.request?.reference ?? answering.ticket} /></label>
-    <label>${O.holds.review}<input name="review" type="date" min=${today()} /></label><//>`;
+    <${HoldFields} answering=${answering} /><//>`;
 }
 
 const FORMS = { restrict: Restrict, lift: Lift, hold: Hold, erase: EraseSelection };

@@ -6,6 +6,9 @@ const memories = (count) => counted(count, "memory", "memories");
 const matches = (count) => counted(count, "match", "matches");
 const onItsPage = "Repeat the search on that node's page";
 
+const onOtherMembers = ({ other_nodes: nodes }) =>
+  nodes.length ? `The project has ${counted(nodes.length, "other node", "other nodes")}; do the same there.` : "";
+
 const { other, ...erasureBases } = T.bases;
 const exemptions = {
   "gdpr-17-3-a": "GDPR 17(3)(a): freedom of expression",
@@ -17,7 +20,7 @@ const exemptions = {
 };
 const decisions = { granted: "Granted", partly: "Granted in part", refused: "Refused" };
 const exportData = { short: "Export the data", long: "Find the person's data below and export it. Then record the answer.", isAnswer: true };
-const restrictData = { short: "Restrict the data", long: "Find what is written about the person and restrict it. Then record the answer.", isAnswer: true };
+const restrictData = { short: "Restrict the data", long: "Restrict the person's user ID, and what is written about them. Then record the answer.", isAnswer: true };
 
 export const O = {
   ways: "What to find",
@@ -104,6 +107,7 @@ export const O = {
   nextSteps: {
     identity: { short: "Check the identity", long: "Make sure that the request comes from the person. The letter below asks them for proof." },
     erase: { short: "Erase the data", long: "A person's data can be stored under their user ID, and in what others have written about them, so look for both." },
+    eraseNamed: { short: "Erase the data", long: "Find the agent, the project or the person that the request names." },
     rights: {
       "gdpr-15": exportData,
       "gdpr-16": { short: "Correct the data", long: "Find the wrong memories, and have their agents' owner correct them, or erase them. Then record the answer.", isAnswer: true },
@@ -119,12 +123,22 @@ export const O = {
       long: `The search did not cover ${listed(nodes)}. If a complete search finds nothing more about the person, record the answer.`,
       isUnfinished: true,
     }),
-    wait: (left) => ({ short: "Wait for the erasure", long: `Not every node has confirmed it. This is left: ${left.join("; ")}.`, isUnfinished: true }),
-    answerWithRest: (left) => ({
-      short: "Record the answer",
-      long: `Every node has confirmed the erasure, so you can answer now. The evidence will be final once nothing is left: ${left.join("; ")}.`,
-      isAnswer: true,
+    running: { short: "Wait for the erasure", long: "This node is still deleting the data.", isUnfinished: true },
+    wait: (nodes) => ({
+      short: "Wait for the erasure",
+      long: `The confirmation from ${listed(nodes)} is missing. A node that is down erases its part when it returns.`,
+      isUnfinished: true,
     }),
+    answerForUser: {
+      short: "Look for mentions, and answer",
+      long: "The user is erased, but not what others have written about the person. If a search for that finds nothing, record the answer.",
+      isAnswer: true,
+    },
+    answerWithRest: {
+      short: "Record the answer",
+      long: "You need not wait for what the table below lists as left, but download the evidence again once that is done.",
+      isAnswer: true,
+    },
     answer: { short: "Record the answer", long: "Nothing is left. Download the evidence from the erasure's details, and keep it with the ticket.", isAnswer: true },
     send: { short: "Send the letter", long: "The answer is recorded. If data was erased, enclose the printable certificate from the evidence." },
   },
@@ -135,7 +149,7 @@ export const O = {
     submit: "Search all nodes",
     noNames: "Enter a name or an address.",
     searchingHere: (count) => `Searching this node: ${matches(count)} so far.`,
-    searchingNodes: (done, all) => `Searching the other nodes: ${done} of ${all} nodes are done.`,
+    searchingNodes: (done, all) => `Searching the other nodes: ${done} of ${all} nodes done.`,
     nodes: "Searched nodes",
     node: "Node",
     thisNode: (name) => `${name} (this node)`,
@@ -147,7 +161,7 @@ export const O = {
       partial: (count) => `Searched in part: it has ${counted(count, "project", "projects")} that this node is not a member of.`,
       cut: (most) => `Searched in part: it has more than ${matches(most)}.`,
       refused: "Not searched: it does not allow searches from this node.",
-      failed: (why) => `Not searched: ${why.replace(/\.$/, "")}.`,
+      failed: (why) => `Not searched: ${why}.`,
     },
     remedies: {
       partial: `${onItsPage}, or ask the operator to admit this node to those projects.`,
@@ -165,6 +179,8 @@ export const O = {
   matches: {
     title: "Matches",
     contains: "Text contains",
+    foundBy: "Found by",
+    anyName: "any name",
     writtenBy: "Written by",
     anyAuthor: "any agent",
     author: (agent, node) => `${agent} on ${node}`,
@@ -175,6 +191,7 @@ export const O = {
     page: (number, pages) => `Page ${number} of ${pages}`,
     previous: "Previous",
     next: "Next",
+    more: "Go on to the next page",
     none: "No match fits the filters.",
     selected: "Ticked",
     text: "Text",
@@ -183,11 +200,11 @@ export const O = {
     written: "Written",
     restricted: "Restricted.",
     reasons: {
-      label: "Found in its speaker, tags, metadata or source.",
-      "earlier text": "Found in an earlier version of its text.",
-      hint: "Found in a hint for the search.",
-      question: "This is a logged query.",
-      "made of a match": "Derived from another match.",
+      label: (name) => `“${name}” is in its speaker, tags, metadata or source.`,
+      "earlier text": (name) => `“${name}” is in an earlier version of its text.`,
+      hint: (name) => `“${name}” is in one of its search hints.`,
+      question: () => "This is a logged query.",
+      "made of a match": () => "It was derived from another match.",
     },
   },
   selection: {
@@ -220,14 +237,40 @@ export const O = {
     done: (hold) => `Hold ${hold.hold} protects ${memories(hold.memories)} on this node.`,
     elsewhere: (node, count) => `Not protected on ${node}: ${memories(count)} of that node. ${onItsPage}, and hold them there.`,
   },
+  keepUser: {
+    open: "Restrict or hold …",
+    title: "Restrict or hold this user",
+    action: "Action",
+    actions: { restrict: "Restrict", unrestrict: "Lift the restriction", hold: "Place a legal hold" },
+    whose: "For",
+    restrict: {
+      ask: "This hides the user's memories on this node from all agents, and refuses new ones until you lift the restriction.",
+      yes: "Restrict",
+      done: (result) => `The user is restricted on this node, which hides ${memories(result.changed)} more. ${onOtherMembers(result)}`,
+    },
+    unrestrict: {
+      ask: "This lets agents read and store the user's memories again. Inform the person first.",
+      yes: "Lift",
+      done: (result) => `The restriction is lifted, and agents can read ${memories(result.changed)} again. ${onOtherMembers(result)}`,
+    },
+    hold: {
+      ask: "This protects the user's present and future memories on this node from every deletion until the hold is released.",
+      yes: "Place the hold",
+      done: ({ hold }) => `Hold ${hold} protects the user's memories on this node.`,
+    },
+  },
   holds: {
     title: "Holds and restrictions",
-    about: "Both apply to this node only. To place one, or to see the texts that one covers, use the search:",
+    about: "Both apply to this node only. To place one, or to lift all restrictions of one person, first find the user or what is written about them.",
+    find: "Find the data",
     holds: "Legal holds",
     noHolds: "No legal holds.",
     number: "Hold",
     covers: "Covers",
-    covered: ({ covers, name, memories: count }) => (name || !count ? `${covers} ${name || ""}` : `${covers} (${memories(count)})`),
+    covered: ({ covers, name, memories: count }) => {
+      if (name) return `${covers} ${name}`;
+      return covers === "memory" ? memories(count ?? 0) : `one ${covers}`;
+    },
     ground: "Ground",
     by: "Placed by",
     placed: "Placed",
@@ -246,6 +289,7 @@ export const O = {
     memories: "Memories",
     agents: "Agents",
     lift: "Lift …",
+    usersStay: "A user who was restricted by ID can store nothing new until you lift that beside their ID.",
     liftOf: (time) => `Lift the restriction of ${time}`,
   },
   preview: {
@@ -261,7 +305,7 @@ export const O = {
     atHome: (node, count) => `${node} erases ${numbers.format(count)} of its own.`,
     inParts: (count) => `The selection is long, so it becomes ${count} erasures.`,
     notSearched: (nodes) => `The search did not cover ${listed(nodes)}. What it missed there stays, and the certificate says so.`,
-    whatNow: "Nothing was erased. Try again, or untick the matches of a node that is down and erase those later.",
+    whatNow: "You can try again, or untick the matches of a node that is down and erase those later.",
     confirm: (count) => `Type the number of matches, ${count}, to confirm`,
     erasing: (part, parts) => (parts > 1 ? `Beginning erasure ${part} of ${parts} …` : "Beginning the erasure …"),
     interrupted: (done, parts, why) => `${done} of ${parts} erasures have begun. Erase again to begin the rest. The next one failed: ${why}`,

@@ -41,11 +41,11 @@ async function restrictions() {
 }
 
 const moment = (at) => `${at.slice(0, 19).replace("T", " ")} UTC`;
-const liftTexts = ({ at, memories }) => ({ ...O.lift, title: H.liftOf(moment(at)), open: H.lift, ask: O.lift.ask(memories.length) });
+const liftTexts = ({ at, memories }) => ({ ...O.lift, title: H.liftOf(moment(at)), open: H.lift, ask: `${O.lift.ask(memories.length)} ${H.usersStay}` });
 
 export default function Holds({ me }) {
   return html`<div><h1>${H.title}</h1>
-    <p class="quiet">${H.about} <a href="#/erasures?tab=person">${O.tabs.person}</a></p>
+    <p class="quiet">${H.about} <a href="#/erasures?tab=person">${H.find}</a></p>
     <${Endable} me=${me} name=${H.holds} none=${H.noHolds} load=${() => getAll("/api/holds", "holds")} texts=${H.release} end=${release} columns=${[
       [H.number, (row) => row.hold],
       [H.covers, H.covered, "lead"],

@@ -592,6 +592,8 @@ async def test_the_approved_erasure_of_a_project_verifies(served: Edge, tmp_path
     erase = ("erase", "project", "red", "--yes")
     asked = await run(served, *erase)
     assert asked.exit_code == 3, asked.output
+    planned = await run(served, *erase, "--dry-run")
+    assert f"request {asked.stderr.split()[-1]} waits for approval: basis other" in planned.stdout
     second = ("--approve", asked.stderr.split()[-1], "--token", served.token("officer"))
     assert (await run(served, *erase, *second)).exit_code == 2
     folder = tmp_path / "evidence"

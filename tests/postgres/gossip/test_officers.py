@@ -14,6 +14,7 @@ import trio
 from erasure import bundle, driver, legal_holds, notices, requests, selection
 from erasure.requests import ErasureStatus
 from gossip import service
+from gossip.cores.limits import QUESTIONS_AT_ONCE
 from gossip.drivers.deletions.officer_exchange import NotAnswered
 from gossip.wire.hello import ANSWERS_OFFICERS
 from gossip.wire.messages import SubjectAsk
@@ -126,6 +127,24 @@ async def test_an_officer_finds_and_erases_what_all_nodes_have(town: Town) -> No
     assert f"node {ferry.id.hex()}, which was not searched completely" in stated
     again = await erase(office, port, *both)
     assert (again.erasure_id, again.removed_now) == (erasure_id, 0)
+
+
+async def test_a_search_waits_for_a_busy_member(town: Town) -> None:
+    office, port = [await town.node(name) for name in ("office", "port")]
+    allow(port, office)
+    project = await town.join("p", port, office)
+    await office.linked(port)
+    docker = await port.agent("docker", SHIPS, project)
+    await port.remember(docker, f"{ANN} is ill", visibility=Visibility.PRIVATE)
+    found = []
+
+    async def search_once() -> None:
+        found.append(len((await search(office, port)).memories))
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(2 * QUESTIONS_AT_ONCE):
+            nursery.start_soon(search_once)
+    assert found == [1] * (2 * QUESTIONS_AT_ONCE)
 
 
 async def test_a_member_cannot_name_memories_of_others(town: Town) -> None:

@@ -441,6 +441,32 @@ async def test_an_agent_erases_itself_and_no_other(edge: Edge) -> None:
     assert await edge.world.value("SELECT count(*) FROM memories WHERE kind = 'cell'") == 0
 
 
+async def test_a_dry_run_lists_the_approvals_that_can_be_given(edge: Edge) -> None:
+    await edge.world.agent("bob", project_id=await edge.world.project("red"))
+    context = edge.services.erasure
+    context.settings = replace(context.settings, two_keys=True)
+    registered = {"reference": "case 7", "basis": "contract", "identity_checked": True}
+    await edge.post("/api/requests", registered)
+
+    async def ask(who: str, of: Any = "all", **fields: Any) -> Any:
+        body = {"scope": {"kind": "project", "id": "red"}} | fields
+        token = edge.token("officer", of, id=who)
+        return (await edge.post("/api/erasures", body, token=token)).json()
+
+    assert (await ask("ann", dry_run=True))["plan"]["approvals"] == []
+    await ask("thief")
+    edge.authority.revoke(["thief"])
+    await ask("ann", subject_request=1)
+    (own,) = (await ask("ann", dry_run=True))["plan"]["approvals"]
+    assert (own["is_own"], own["subject_request"]) == (True, 1)
+    (waiting,) = (await ask("ben", {"project": "red"}, dry_run=True))["plan"]["approvals"]
+    assert (waiting["is_own"], waiting["subject_request"]) == (False, None)
+    stated = {name: waiting[name] for name in ("basis", "by", "request_date")}
+    begun = await ask("ben", {"project": "red"}, approve=waiting["id"], **stated)
+    (request,) = (await edge.get("/api/requests")).json()["requests"]
+    assert request["erasures"] == [begun["erasure_id"]]
+
+
 async def test_a_project_is_erased_by_two_credentials(edge: Edge) -> None:
     for name in ("red", "blue"):
         await edge.world.agent(f"of-{name}", project_id=await edge.world.project(name))

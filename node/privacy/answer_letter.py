@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from erasure.erasure_context import State
-from erasure.offline.schema import RecipientStatus
+from erasure.offline.schema import BASES, RecipientStatus
 from erasure.requests import ErasureStatus
 from storage.rows.privacy.subject_requests import SubjectRequest
 
@@ -119,8 +119,9 @@ def letter(found: RequestFile, today: datetime) -> str:
 
 def _paragraphs(found: RequestFile) -> Iterator[str]:
     request = found.request
-    article = ERASURE if request.basis.startswith(ERASURE) else request.basis
-    wish = ASKED.get(article, "[what was requested]")
+    article = ERASURE if request.basis in BASES else request.basis
+    is_by_law = request.basis.startswith("gdpr")
+    wish = ASKED[article] if is_by_law else "to delete [which data]"
     yield f"On {request.received_at:%Y-%m-%d} we received your request {wish}."
     if request.decision is None:
         yield from _pending(request)
@@ -128,7 +129,7 @@ def _paragraphs(found: RequestFile) -> Iterator[str]:
     if request.decision != "refused" and found.leaves_data:
         yield STILL_STORED
     elif request.decision != "refused":
-        yield NOTHING_FOUND if found.found_nothing else DONE.get(article, "[what was done]")
+        yield NOTHING_FOUND if found.found_nothing else DONE[article]
         yield from _erasures(found)
     if request.refusal_ground is not None:
         part = "" if request.decision == "refused" else " in full"

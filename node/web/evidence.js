@@ -5,9 +5,9 @@ import { Certificate } from "./certificate.js";
 import { Leftovers } from "./erase_user.js";
 import { ErasureTable } from "./erasure_table.js";
 import { MeshDrawing, useMesh } from "./mesh_drawing.js";
-import { Action, Answer, Bullets, Marked, Table, isWhole, may, short, useAnswer } from "./parts.js";
+import { Answer, Bullets, Marked, Table, isWhole, may, short, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
-import { Progress as Running } from "./work.js";
+import { Action, Progress } from "./work.js";
 
 const EVERY_S = 5;
 const V = T.evidence;
@@ -69,7 +69,7 @@ function nextSteps({ certificate, recipients }, nameOf) {
   ].filter(Boolean);
 }
 
-function Progress({ reviewed, nameOf }) {
+function Summary({ reviewed, nameOf }) {
   const { erasure, certificate } = reviewed;
   const parts = [
     [V.errors, certificate.errors],
@@ -109,7 +109,7 @@ function Review({ id, review, reload, me, followUp }) {
     <${ErasureTable} rows=${review.erasures.map((each) => each.erasure)} chosen=${id} />
     <${Download} review=${review} />
     <h2>${V.about(T.erasures.subject(erasure))}</h2>
-    ${certificate ? html`<${Progress} reviewed=${reviewed} nameOf=${nameOf} />` : html`<${Running} text=${V.running} />`}
+    ${certificate ? html`<${Summary} reviewed=${reviewed} nameOf=${nameOf} />` : html`<${Progress} text=${V.running} />`}
     ${awaitsRewrite && may(me, "erase") && isWhole(me) && html`<p class="row">
       <${Action} kind="plain" act=${rewrite}>${V.rewrite}<//><span class="said quiet">${V.rewriteBlocks}</span></p>`}
     ${recipients.length > 0 && html`<${OtherNodes} recipients=${recipients} nameOf=${nameOf} me=${me} />`}

@@ -1,8 +1,8 @@
 /** Saves the same file as `mnemesh user export`. */
 import { html } from "./vendor/preact.js";
 import { postForFile, save } from "./api.js";
-import { Action } from "./parts.js";
 import { T } from "./texts.js";
+import { Action } from "./work.js";
 
 /** `whose` has the request fields for the user and the agents. */
 export function ExportUser({ whose }) {

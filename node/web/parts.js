@@ -45,18 +45,6 @@ export function useAnswer(load, inputs, seconds = 0) {
   return { ...state, reload };
 }
 
-/** A button that runs `act`. It shows the fault, or the text that `act` returns. */
-export function Action({ act, kind, disabled, children }) {
-  const [state, change] = useState({});
-  const run = () => {
-    change({ busy: true });
-    act().then((said) => change({ said }), (fault) => change({ fault }));
-  };
-  return html`<button class=${kind} disabled=${disabled || state.busy} onClick=${run}>${children}</button>
-    ${state.said && html`<span class="said" role="status">${state.said}</span>`}
-    ${state.fault && html`<span class="said fault" role="alert"><${Marked} text=${state.fault.message} /></span>`}`;
-}
-
 export const Bullets = ({ of }) => html`<ul>${of.map((each) => html`<li>${each}</li>`)}</ul>`;
 
 /** A text in which commands stand between backticks. */

@@ -453,7 +453,7 @@ export const T = {
     running: "The data is hidden, but there is no certificate yet.",
     ofPeer: (node) => `This erasure was requested on ${node}. Only that node has the answers of all nodes, so download the evidence there.`,
     unsearched: "Nodes that were not searched",
-    mayBeLeft: (nodes) => `Data about the person may be left on ${listed(nodes)}, which the search did not cover.`,
+    mayBeLeft: (nodes) => `Data about the person may be left on ${listed(nodes)}, which the search did not fully cover.`,
     errors: "Contradictions",
     done: "Done",
     next: "What to do next",

@@ -1,6 +1,6 @@
 /** Work that a button or form starts: it runs once at a time, and shows its progress and its end. */
 import { html, useEffect, useRef, useState } from "./vendor/preact.js";
-import { Fault } from "./parts.js";
+import { Fault, Marked } from "./parts.js";
 import { T } from "./texts.js";
 
 /**
@@ -31,6 +31,14 @@ export function useWork() {
   return { ...state, run, submit };
 }
 
+/** A button that runs `act`. It shows the fault, or the text that `act` returns, beside itself. */
+export function Action({ act, kind, disabled, children }) {
+  const work = useWork();
+  return html`<button class=${kind} disabled=${disabled || work.busy} onClick=${() => work.run(act)}>${children}</button>
+    ${work.said && html`<span class="said" role="status">${work.said}</span>`}
+    ${work.fault && html`<span class="said fault" role="alert"><${Marked} text=${work.fault.message} /></span>`}`;
+}
+
 /** A bar with its text. Until a part is done, it only shows that something is going on. */
 export const Progress = ({ text, done, of }) => html`<p class="progress" role="status">
   ${done > 0 ? html`<progress aria-label=${T.progress} value=${done} max=${of} />` : html`<progress aria-label=${T.progress} />`}
@@ -40,7 +48,7 @@ export const Progress = ({ text, done, of }) => html`<p class="progress" role="s
 export function WorkState({ of }) {
   if (of.busy) return html`<${Progress} text=${T.working} ...${of.progress} />`;
   if (of.fault) return html`<${Fault} fault=${of.fault} />`;
-  return typeof of.said === "string" && html`<p role="status">${of.said}</p>`;
+  return of.said && html`<p role="status">${of.said}</p>`;
 }
 
 /** The result of `send`, which is called again after each refusal by the token's rate limit. */

@@ -12,16 +12,18 @@ import sys
 import tempfile
 import time
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
-from playwright.sync_api import Page
+from playwright.sync_api import Locator, Page
 
 from ops.mesh.mesh_run import PROJECT, wait_until
 from ops.mesh.nodes import Node, create_nodes
 from ops.mesh.setup import create_project
 from ops.tooling.browser import PROGRAM, chromium
 from ops.tooling.corpus import Document, load_default
+from ops.tooling.picture_officer import fill_findings, take_officer
 from ops.tooling.picture_users import PROMPT, SUPPORT, USER, fill_support
 
 FOLDER: Final = Path(__file__).parents[2] / "docs" / "pictures"
@@ -34,7 +36,6 @@ VIEWS: Final = {
     "graph": f"#/graph?agent={AGENT}",
     "map": f"#/map?agent={AGENT}",
     "mesh": "#/mesh",
-    "erasures": "#/erasures",
 }
 SETTLE_S: Final = {"now": 16.0}
 """Seconds until a view has drawn; rates need three samples."""
@@ -69,8 +70,8 @@ def fill(nodes: Sequence[Node], documents: Sequence[Document]) -> None:
     home.api.post("/api/erasures", {"scope": {"kind": "agent", "id": "guest"}})
 
 
-def _save(page: Page, name: str) -> None:
-    page.screenshot(path=FOLDER / f"{name}.jpg", type="jpeg", quality=70)
+def _save(page: Page, name: str, part: Locator | None = None) -> None:
+    (part or page).screenshot(path=FOLDER / f"{name}.jpg", type="jpeg", quality=70)
     print(FOLDER / f"{name}.jpg")
 
 
@@ -87,34 +88,15 @@ def _take_user(page: Page) -> None:
     _save(page, "user")
 
 
-def _take_erasure(page: Page, home: Node) -> None:
-    """Take an officer's request to erase a user, its evidence and its certificate."""
-    token = home.api.post("/api/auth/token", {"role": "officer", "scope": "all"})["token"]
-    page.goto(f"{home.api.url}/ui/#key={token}")
-    page.get_by_role("searchbox", name="Find a user").fill(USER)
-    page.keyboard.press("Enter")
-    page.get_by_role("button", name="Erase this user").click()
-    page.get_by_label("Ticket").fill("ticket 4711")
-    page.get_by_label("Legal basis").select_option("gdpr-17-1-b")
-    page.get_by_label("Type the user's ID").fill(USER)
-    _save(page, "erasures")
-    page.keyboard.press("Enter")
-    certificate = page.get_by_role("region", name="Certificate")
-    certificate.wait_for()
-    _save(page, "evidence")
-    certificate.screenshot(path=FOLDER / "certificate.jpg", type="jpeg", quality=70)
-
-
-def take(home: Node) -> None:
+def take(nodes: Sequence[Node]) -> None:
     """Take a screenshot of each view, 1,280 by 800 pixels."""
+    home = nodes[0]
     key = home.token
     with chromium() as browser:
         page = browser.new_page(viewport={"width": 1280, "height": 800})
         page.goto(f"{home.api.url}/ui/#key={key}")
         page.wait_for_selector("h1")
         for name, place in VIEWS.items():
-            if name == "erasures":  # taken last, as an officer sees it
-                continue
             page.evaluate("place => { location.hash = place }", place)
             if name in ("graph", "map"):
                 page.get_by_role("heading", level=1, name=name).wait_for()
@@ -125,7 +107,8 @@ def take(home: Node) -> None:
                 time.sleep(0.2)
             _save(page, name)
         _take_user(page)
-        _take_erasure(page, home)
+        fill_findings(nodes)
+        take_officer(page, home, partial(_save, page))
 
 
 def main() -> int:
@@ -140,13 +123,15 @@ def main() -> int:
     try:
         for node, name in zip(nodes, ("berlin", "lisbon", "oslo"), strict=True):
             node.config["gossip"]["name"] = name
+            if name == "lisbon":
+                node.config.setdefault("erasure", {})["officer_nodes"] = [nodes[0].node_id]
             node.write_config()
             node.start()
         create_project(nodes, PROJECT)
         wait_until(lambda: nodes[0].api.get("/api/status")["mesh"]["linked"] == 2, 60, "the links")
         fill(nodes, random.Random(1).sample(load_default(), TEXTS))
         fill_support(nodes[0])
-        take(nodes[0])
+        take(nodes)
     finally:
         for node in nodes:
             node.kill()

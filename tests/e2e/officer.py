@@ -1,4 +1,4 @@
-"""Types the commands of the chapter for officers in docs/erasure.md."""
+"""Types the commands of the chapter for officers in docs/erasure-commands.md."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ PENDING: Final = ("mnemesh erase selection", "mnemesh erase agent", "mnemesh era
 
 def chapter() -> list[list[str]]:
     """The blocks of commands in the chapter; the date of its request is yesterday."""
-    text = (ROOT / "docs" / "erasure.md").read_text("utf-8")
+    text = (ROOT / "docs" / "erasure-commands.md").read_text("utf-8")
     text = re.split(r"\n##+ ", text.partition(TITLE)[2])[0]
     yesterday = f"{datetime.now(UTC) - timedelta(days=1):%Y-%m-%d}"
     found = re.findall(r"^```bash\n(.*?)^```", text.replace("2026-11-30", yesterday), re.M | re.S)

@@ -12,7 +12,7 @@ import { O } from "./texts.js";
 
 const P = O.person;
 
-const namesIn = (text) => [...new Set(text.split("\n").map((line) => line.trim()).filter(Boolean))];
+const namesIn = (text) => [...new Set(text.split("\n").map((line) => line.trim().replace(/\s+/g, " ")).filter(Boolean))];
 const isWorthRetrying = (node) => ["refused", "failed"].includes(node.state);
 
 /** The search's `names` and the result of each of its `nodes`, which grow while it runs. */
@@ -38,7 +38,9 @@ function useSearch() {
     change({ names, nodes: [own, ...members] });
     await searchMembers(names, members);
   };
-  const retry = () => searchMembers(search.names, search.nodes.filter(isWorthRetrying));
+  const retry = async () => {
+    await searchMembers(search.names, search.nodes.filter(isWorthRetrying));
+  };
   return { search, begin, retry };
 }
 

@@ -2,14 +2,13 @@
 import { html, useMemo, useRef, useState } from "../vendor/preact.js";
 import { Choice, Table, moveTo } from "../parts.js";
 import { T } from "../texts.js";
-import { isFoundBy, keyOf } from "./search.js";
+import { folded, isFoundBy, keyOf } from "./search.js";
 import { O } from "./texts.js";
 
 const M = O.matches;
 const PAGE = 50;
 const PASSAGE = { before: 120, length: 400 }; // characters
 
-const folded = (text) => text.normalize().toLowerCase();
 const escaped = (text) => text.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&");
 const withAny = (any, values) => [["", any], ...values.map((each) => [each, each])];
 /** An expression that captures any of these texts, and prefers the longest. */

@@ -2,8 +2,9 @@
 import { html, useState } from "../vendor/preact.js";
 import { get, getText, post, save } from "../api.js";
 import { ErasureTable } from "../erasure_table.js";
-import { Action, Answer, Facts, addressOf, may, useAnswer } from "../parts.js";
+import { Answer, Facts, addressOf, may, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
+import { Action } from "../work.js";
 import { Extend, RecordAnswer } from "./request_forms.js";
 import { Due, nextStep } from "./request_steps.js";
 import { O } from "./texts.js";

@@ -40,5 +40,6 @@ function stepAfterErasures(reviews) {
   if (unsearched.length) return N.searchAgain(unsearched);
   if (silent.length) return N.wait(silent);
   if (kinds.has("user") && !kinds.has("selection")) return N.answerForUser;
-  return reviewed.some(({ erasure }) => erasure.left.length) ? N.answerWithRest : N.answer;
+  const step = reviewed.some(({ erasure }) => erasure.left.length) ? N.answerWithRest : N.answer;
+  return kinds.has("selection") && !kinds.has("user") ? { ...step, long: `${step.long} ${N.alsoUser}` } : step;
 }

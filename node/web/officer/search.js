@@ -13,6 +13,12 @@ export const MOST_MATCHES = 10_000; // of one node; nobody can review more
 /** A member's refusal names the setting that would allow the search. */
 const SETTING = "erasure.officer_nodes";
 
+/** A claim of the knowledge graph need not have the name of its entity in its text. */
+function conditionsFor(names) {
+  const entities = names.filter((name) => !name.includes(",")); // the node would split an address at its commas
+  return { words: names, entity: entities.length ? entities : undefined, whole: true };
+}
+
 /**
  * Search one node, which is this one without `member`. `report` gets the result so far, and ends
  * the search by returning false. The result of this node also lists the `members`.
@@ -22,7 +28,7 @@ export async function searchNode(names, member, report) {
   let cursor;
   try {
     while (report(node)) {
-      const page = await post("/api/subjects/search", { words: names, whole: true, node_id: member?.id, cursor });
+      const page = await post("/api/subjects/search", { ...conditionsFor(names), node_id: member?.id, cursor });
       const matches = [...node.matches, ...page.memories];
       const members = page.not_searched.map(({ node_id: id, name, address }) => ({ id, name: name || short(id), address }));
       node = { ...node, id: page.node_id, name: page.node_name || short(page.node_id), matches, members, otherProjects: page.other_projects };
@@ -40,8 +46,10 @@ export async function searchNode(names, member, report) {
 /** A memory that two members report is listed for each, since one of the reports may be false. */
 export const keyOf = (match) => `${match.node_id}/${match.id}`;
 
+export const folded = (text) => text.normalize().toLowerCase();
+
 /** Whether a match was found by this line of the search. */
-export const isFoundBy = (match, name) => match.matched.some((reason) => reason.endsWith(`: ${name}`));
+export const isFoundBy = (match, name) => match.matched.some((reason) => folded(reason).endsWith(`: ${folded(name)}`));
 
 /** A fault's message without its closing advice to run a command, which an officer's token may not. */
 export const causeOf = (fault) => fault.message.replace(/; see `mnemesh members`$|\.$/, "");
@@ -79,7 +87,7 @@ export function listFile(names, matches, nodes) {
       ? { searched: true, other_projects: node.otherProjects }
       : { searched: false, why: node.fault?.message ?? `it has more than ${MOST_MATCHES} matches` }),
   });
-  const lines = [{ kind: "search", conditions: { words: names, whole: true } }, ...matches, ...nodes.map(nodeLine)];
+  const lines = [{ kind: "search", conditions: conditionsFor(names) }, ...matches, ...nodes.map(nodeLine)];
   return new Blob(lines.map((line) => `${JSON.stringify(line)}\n`));
 }
 

@@ -133,7 +133,7 @@ def test_a_person_who_is_named_in_shared_findings(mesh: list[Node], tmp_path: Pa
         click(page, "Restrict …")
         expect(main).to_contain_text("Not restricted: 2 memories of lisbon.")
         click(page, "Erase …")
-        expect(main).to_contain_text("The search did not cover oslo.")
+        expect(main).to_contain_text("The search did not fully cover oslo.")
         assert faults(page) == []
         erase_ticked(page, 4)
 
@@ -141,7 +141,7 @@ def test_a_person_who_is_named_in_shared_findings(mesh: list[Node], tmp_path: Pa
         expect(unsearched).to_contain_text("may be left on oslo")
         expect(page.get_by_role("row", name="oslo has not responded")).to_be_visible()
         page.get_by_role("link", name="Request 1:").click()
-        expect(region(page, "Next step")).to_contain_text("The search did not cover oslo.")
+        expect(region(page, "Next step")).to_contain_text("The search did not fully cover oslo.")
         click(page, "Details")
         oslo.start()
         expect(main).to_contain_text("2 of 2 nodes confirmed it.")
@@ -186,7 +186,7 @@ def test_a_retired_agent(mesh: list[Node], tmp_path: Path) -> None:
         )
         form = preview(page, "agent", "scout")
         expect(form.get_by_role("row", name="vectors for semantic search 1")).to_be_visible()
-        expect(form).to_contain_text("leave out lisbon and oslo")
+        expect(form).to_contain_text("also erased on lisbon and oslo")
         form.get_by_label("Type the agent's name").fill("scou")
         expect(form.get_by_role("button", name="Erase", exact=True)).to_be_disabled()
         assert faults(page) == []
@@ -199,7 +199,7 @@ def test_a_retired_agent(mesh: list[Node], tmp_path: Path) -> None:
         click(page, "Details")
         oslo.start()
         finish(page, mesh, tmp_path)
-        expect(answer(page, "granted")).to_contain_text("our reference ticket 4712")
+        expect(answer(page, "granted")).to_contain_text("We have deleted the data.")
         view(page, "Erasures")
         expect(page.locator(".state")).to_have_text(["erased"])
 

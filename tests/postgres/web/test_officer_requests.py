@@ -193,13 +193,18 @@ async def test_a_user_is_restricted_and_after_her_erasure_the_search_is_offered(
     await served.services.registry.put("support")
     await remember(served, ANN, "Likes tea")
     await remember(served, None, f"Write to {ANN} about the refund")
+    claim = {"entity": ANN.upper(), "aspect": "life", "claim_key": "home", "value": "In Turku"}
+    change = {"operation": "add_claim_value", "payload": claim}
+    await ok(
+        served, "/api/ontology/operations/batch", {"agent_id": "support", "operations": [change]}
+    )
 
     def walk(page: Page) -> None:
         register(page, "case 7", "gdpr-17-1-b")
         check_identity(page)
         page.get_by_role("link", name="Find a user by ID").click()
         ann = find(page, ANN, ANN)
-        for action, button, visible in (("restrict", "Restrict", 1), ("unrestrict", "Lift", 2)):
+        for action, button, visible in (("restrict", "Restrict", 2), ("unrestrict", "Lift", 3)):
             click(ann, "Restrict or hold …")
             ann.get_by_label("Action").select_option(action)
             click(ann, button)
@@ -211,6 +216,7 @@ async def test_a_user_is_restricted_and_after_her_erasure_the_search_is_offered(
         click(page, "Find what is written about this person")
         click(page, "Search all nodes")
         expect(region(page, "Matches")).to_contain_text("about the refund")
+        expect(region(page, "Matches")).to_contain_text("In Turku")
         assert "zanzibar" not in page.evaluate(KEPT)
         page.get_by_role("link", name="Request 1:").click()
         expect(region(page, "Next step")).to_contain_text("Look for mentions")

@@ -888,7 +888,7 @@ class ErasurePlan(Record, frozen=True, kw_only=True):
 
     For an agent or project, `recipients` names the other nodes that would erase their part, and
     `refusal` says which node can erase it if this one cannot. `approvals` is present only if
-    `erasure.two_keys` applies.
+    `erasure.two_keys` applies. One that is erased already has `earlier_erasure` instead.
     """
 
     tiers: dict[str, int]
@@ -899,6 +899,7 @@ class ErasurePlan(Record, frozen=True, kw_only=True):
     recipients: list[str] | None = None
     refusal: str | None = None
     approvals: list[PendingApproval] | None = None
+    earlier_erasure: str | None = None
 
 
 class ErasureState(Record, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ import { T } from "./texts.js";
 import { WorkState, useWork } from "./work.js";
 
 const E = T.erasureForm;
+const UNPRINTABLE = /(?! )[\p{C}\p{Z}]/u;
 
 /** A text without the differences that nobody can see, and so cannot type again. */
 const asSeen = (text) => text.normalize().replace(/\p{Cf}/gu, "").replace(/\s+/g, " ").trim();
@@ -24,8 +25,7 @@ function RequestFields({ registered }) {
 }
 
 /** The fields of an erasure that describe its request. Records the check of a person's identity. */
-async function describeRequest(form, ticket, registered) {
-  const by = ticket.trim() || undefined;
+async function describeRequest(form, by, registered) {
   if (!registered) return { by, basis: form.basis, request_date: earlierDay(form.received) };
   if (!registered.identity_checked_at) await post(`/api/requests/${registered.request}`, { identity_checked: true });
   return { by, subject_request: registered.request };
@@ -56,14 +56,17 @@ export function ErasureForm({ me, answering = {}, names = [], isReady = true, er
   const requests = open.data || [];
   const registered = answering.request ?? requests.find((each) => each.reference === ticket.trim());
   const namesPerson = names.some((name) => ticket.toLowerCase().includes(name.toLowerCase()));
-  const begin = async (form, report) => erase(await describeRequest(form, ticket, registered), report);
+  // The register's ticket cannot be changed. Without `by`, the certificate has the request's number.
+  const usesNumber = registered && (namesPerson || UNPRINTABLE.test(ticket));
+  const by = usesNumber ? undefined : ticket.trim() || undefined;
+  const begin = async (form, report) => erase(await describeRequest(form, by, registered), report);
   return html`<${TypedConfirmation} isReady=${isReady && !open.loading} erase=${begin} ...${confirmation}>
       ${children}
       <label>${E.ticket}<input list="tickets" autocomplete="off" maxlength="200" readonly=${Boolean(answering.request)}
         value=${ticket} onInput=${(event) => enterTicket(event.target.value)} /></label>
       <datalist id="tickets">${requests.map((each) => html`<option value=${each.reference} />`)}</datalist>
       <${RequestFields} registered=${registered} />
-      <p class=${`line ${namesPerson ? "fault" : "quiet"}`}>${E.ticketStays}</p>
+      <p class=${`line ${namesPerson ? "fault" : "quiet"}`}>${usesNumber ? E.onlyNumber : E.ticketStays}</p>
     <//>
     ${open.fault && html`<${Fault} fault=${open.fault} />`}`;
 }

@@ -1,5 +1,5 @@
 /** The frame of the page: login, navigation and the view that the address names. */
-import { html, render, useEffect, useState } from "./vendor/preact.js";
+import { html, render, useEffect, useRef, useState } from "./vendor/preact.js";
 import { ENDED, get, keepKey, keptKey, takeKey } from "./api.js";
 import { Answer, Fault, failed, isWhole, may, mayReadRegister } from "./parts.js";
 import { Selector, dropUser, mayListUsers, useScope } from "./scope.js";
@@ -90,6 +90,11 @@ function View({ name, query, me, scope }) {
 /** The navigation, the selector and the view, for a key that may see the views `open`. */
 function Frame({ me, open, leave }) {
   const here = usePlace();
+  const first = useRef(here);
+  useEffect(() => {
+    // The link or button that led here may be gone, and the keyboard would start over at the top.
+    if (here !== first.current && document.activeElement === document.body) document.getElementById("content").focus({ preventScroll: true });
+  }, [here]);
   const scope = useScope(me, here.query);
   const name = open.includes(here.name) ? here.name : open[0];
   const linkTo = (view) => `#/${view}${scope.agent && !OF_NODE.includes(view) ? `?${new URLSearchParams({ agent: scope.agent })}` : ""}`;

@@ -133,6 +133,7 @@ export const T = {
   erasureForm: {
     ticket: "Ticket",
     ticketStays: "The certificate keeps the ticket forever, so it must not name the person.",
+    onlyNumber: "This ticket may name the person, or has unprintable characters, so the certificate gets only the request's number.",
     basis: "Legal basis",
     received: "Received on",
     registered: ({ request, received_at }) => `This answers request ${request} of ${received_at.slice(0, 10)} in the register.`,
@@ -453,7 +454,7 @@ export const T = {
     running: "The data is hidden, but there is no certificate yet.",
     ofPeer: (node) => `This erasure was requested on ${node}. Only that node has the answers of all nodes, so download the evidence there.`,
     unsearched: "Nodes that were not searched",
-    mayBeLeft: (nodes) => `Data about the person may be left on ${listed(nodes)}, which the search did not fully cover.`,
+    mayBeLeft: (nodes) => `Data about the person may be left on ${listed(nodes)}, which the search before this erasure did not fully cover.`,
     errors: "Contradictions",
     done: "Done",
     next: "What to do next",

@@ -162,6 +162,8 @@ def print_erasure(
 
 def _conditions(plan: dict[str, Any]) -> Iterator[str]:
     """Who else would erase an agent or project, and what would stop its erasure."""
+    if "earlier_erasure" in plan:
+        yield f"it is erased already: {plan['earlier_erasure']}"
     if plan.get("recipients"):
         yield f"these nodes would erase their part too: {', '.join(plan['recipients'])}"
     if "refusal" in plan:

@@ -15,17 +15,23 @@ from node.privacy.operations.names import key_holder_names, node_names
 from node.privacy.operations.results import PendingApproval
 from node.services import Services
 from storage.model import Scope, ScopeKind, iso_time
-from storage.rows.deletion import scopes
+from storage.rows.deletion import erasures, scopes
 from storage.rows.deletion.scopes import Bounds
 
 
 async def with_conditions(
     call: Call, request: EraseRequest, planned: ErasureStatus
 ) -> ErasureStatus:
-    """The dry run with the `recipients`, `refusal` and `approvals` of `ErasurePlan`."""
+    """The dry run with the fields that `ErasurePlan` has only for an agent or project."""
     services = call.services
     scope = request.scope
-    found: dict[str, Any] = {"recipients": await _recipient_names(services, scope)}
+    row = await services.db.read(scopes.by_handle, scope.kind, services.local.handle(scope))
+    epoch = (row.open_epoch or row.closed_epoch) if row else 1
+    if row is not None and row.open_epoch is None:
+        earlier = await services.db.read(erasures.newest_of_scope, row.scope_id, epoch)
+        if earlier is not None:
+            return replace(planned, plan={**planned.plan, "earlier_erasure": earlier.erasure_id})
+    found: dict[str, Any] = {"recipients": await _recipient_names(services, scope, epoch)}
     try:
         await trio.to_thread.run_sync(fence_key, services.local, services.access.current, scope)
     except NoSigningKey as error:
@@ -48,9 +54,7 @@ def naming_key_holders(services: Services, scope: Scope, error: NoSigningKey) ->
     return NoSigningKey(str(error))
 
 
-async def _recipient_names(services: Services, scope: Scope) -> list[str]:
-    row = await services.db.read(scopes.by_handle, scope.kind, services.local.handle(scope))
-    epoch = (row.open_epoch or row.closed_epoch) if row else 1
+async def _recipient_names(services: Services, scope: Scope, epoch: int) -> list[str]:
     bounds = Bounds.of(scope, "dry run", epoch)
     recipients = await services.db.read(nodes_to_notify, services.local, bounds)
     names = node_names(services)

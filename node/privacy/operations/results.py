@@ -84,7 +84,7 @@ class ErasurePlan(Result):
 
     For an agent or project, `recipients` names the other nodes that would erase their part, and
     `refusal` says which node can erase it if this one cannot. `approvals` is present only if
-    `erasure.two_keys` applies.
+    `erasure.two_keys` applies. One that is erased already has `earlier_erasure` instead.
     """
 
     tiers: dict[str, int]
@@ -95,6 +95,7 @@ class ErasurePlan(Result):
     recipients: Omittable[list[str]] = msgspec.UNSET
     refusal: Omittable[str] = msgspec.UNSET
     approvals: Omittable[list[PendingApproval]] = msgspec.UNSET
+    earlier_erasure: Omittable[str] = msgspec.UNSET  # its id
 
 
 class LeftoverInfo(Result):

@@ -59,7 +59,8 @@ function OwnerErasure({ scope, erased, cancel, ...given }) {
   };
   if (dryRun.loading) return html`<${Progress} text=${O.preview.counting} />`;
   if (dryRun.fault) return html`<${Fault} fault=${dryRun.fault} />`;
-  const { plan, erasure_id: earlier } = dryRun.data;
+  const { plan } = dryRun.data;
+  const earlier = plan ? plan.earlier_erasure : dryRun.data.erasure_id; // of an erased agent, nothing is left to plan
   const confirmation = { word: scope.id, label: E.confirm[scope.kind], cancel };
   if (earlier) {
     const canLink = given.answering.request && !given.answering.request.erasures.includes(earlier);

@@ -55,6 +55,7 @@ async function eraseParts(parts, selection, fields, report) {
     return begun;
   } catch (fault) {
     if (begun.length) fault.message = E.interrupted(begun.length, parts.length, fault.message);
+    else if (fault.code === "no_signing_key") fault.message += ` ${E.needsHome}`;
     throw fault;
   } finally {
     removeEventListener("beforeunload", askFirst);

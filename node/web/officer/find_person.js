@@ -35,6 +35,7 @@ function useSearch() {
       return isShown.current;
     });
     const members = (own.members || []).map((member) => ({ ...member, state: "searching", matches: [] }));
+    members.sort((a, b) => a.name.localeCompare(b.name));
     change({ names, nodes: [own, ...members] });
     await searchMembers(names, members);
   };

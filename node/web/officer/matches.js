@@ -20,7 +20,9 @@ function passageOf(text, expressions) {
   const place = expressions.map((each) => text.search(each)).find((index) => index >= 0) ?? 0;
   const start = Math.max(0, Math.min(place - PASSAGE.before, text.length - PASSAGE.length));
   const end = start + PASSAGE.length;
-  const inside = text.slice(start, end).replace(/^[\udc00-\udfff]|[\ud800-\udbff]$/g, ""); // no half of a surrogate pair
+  const inside = text.slice(start, end)
+    .replace(/^[\udc00-\udfff]|[\ud800-\udbff]$/g, "") // no half of a surrogate pair
+    .replace(/\s+/g, " ");
   return `${start ? "… " : ""}${inside}${end < text.length ? " …" : ""}`;
 }
 
@@ -35,7 +37,7 @@ function MatchText({ text, passage, words }) {
 function notesOf(match, restricted) {
   const reasons = match.matched.map((reason) => reason.split(/: (.*)/s)); // each has a kind, and most a name
   const inText = reasons.filter(([kind]) => kind === "text").map(([, name]) => name);
-  const notes = reasons.filter(([, name]) => !inText.includes(name)).map(([kind, name]) => M.reasons[kind]?.(name) ?? kind);
+  const notes = reasons.filter(([, name]) => !inText.includes(name)).map(([kind, name]) => (Object.hasOwn(M.reasons, kind) ? M.reasons[kind](name) : kind));
   return [...new Set(notes), restricted.has(match.id) && M.restricted].filter(Boolean).join(" ");
 }
 

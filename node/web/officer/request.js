@@ -1,5 +1,5 @@
 /** One request of the register: its next step, its erasures, its answer and its letter. */
-import { html, useState } from "../vendor/preact.js";
+import { html, useRef, useState } from "../vendor/preact.js";
 import { get, getText, post, save } from "../api.js";
 import { ErasureTable } from "../erasure_table.js";
 import { Answer, Facts, addressOf, may, useAnswer } from "../parts.js";
@@ -33,11 +33,11 @@ function Letter({ request }) {
       <div class="context text" role="region" aria-label=${R.letters[kind]}>${text}</div>`}<//>`;
 }
 
-function Steps({ request, step, reload }) {
+function Steps({ request, step, changed }) {
   const [opened, open] = useState(null);
   const change = async (fields) => {
     await post(`/api/requests/${request.request}`, fields);
-    await reload();
+    await changed();
     open(null);
   };
   const Form = FORMS[opened];
@@ -55,6 +55,11 @@ function Steps({ request, step, reload }) {
 function Details({ request, reload, me }) {
   const reviews = useAnswer(() => reviewAll(request.erasures), [request.erasures.length], EVERY_S);
   const step = nextStep(request, reviews.data);
+  const card = useRef();
+  const changed = async () => {
+    await reload();
+    card.current.focus(); // the button that had the focus goes with its step
+  };
   const rowsOf = (found) => found.flatMap((review) => review.erasures.map((each) => each.erasure));
   return html`<h1><bdi>${R.heading(request)}</bdi></h1>
     <${Facts} of=${[
@@ -66,10 +71,10 @@ function Details({ request, reload, me }) {
       [R.decision, request.decision && R.decided(request)],
       [R.ground, O.refusalGrounds[request.refusal_ground]],
     ].filter(([, value]) => value)} />
-    <section class="card" aria-label=${R.next}>
+    <section class="card" aria-label=${R.next} tabindex="-1" ref=${card}>
       <h2>${R.next}</h2>
       <p aria-live="polite"><strong>${step.short}.</strong> ${step.long}</p>
-      ${!request.decision && may(me, "erase") && html`<${Steps} request=${request} step=${step} reload=${reload} />`}
+      ${!request.decision && may(me, "erase") && html`<${Steps} request=${request} step=${step} changed=${changed} />`}
     </section>
     ${request.erasures.length > 0 && html`<h2>${R.erasures}</h2>
       <${Answer} of=${reviews}>${(found) => html`<${ErasureTable} rows=${rowsOf(found)} />`}<//>`}

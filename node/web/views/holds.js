@@ -9,24 +9,22 @@ import { Confirm, withinRateLimit } from "../work.js";
 const H = O.holds;
 
 /**
- * A table whose rows each have a button that asks, runs `end` for the row, and loads the rows again.
+ * A table whose rows each have a button that asks, runs `end` for the row, and then `reload`.
  * `texts` gives the texts of the question for a row, and `end` returns a sentence about its result.
  */
-function Endable({ load, texts, end, me, columns, ...table }) {
-  const found = useAnswer(load, []);
+function Endable({ texts, end, reload, me, columns, ...table }) {
   const [chosen, choose] = useState(null);
   const [said, say] = useState("");
   const act = async (_, report) => {
     say(await end(chosen, report));
-    await found.reload();
+    await reload();
     choose(null);
   };
   const button = (row) => html`<button class="link" aria-label=${texts(row).title} onClick=${() => choose(row)}>${texts(row).open}</button>`;
   return html`<h2>${table.name}</h2>
     <p role="status">${said}</p>
     ${chosen && html`<${Confirm} key=${texts(chosen).title} texts=${texts(chosen)} act=${act} cancel=${() => choose(null)} />`}
-    <${Answer} of=${found}>${(rows) => html`
-      <${Table} ...${table} rows=${rows} columns=${[...columns, may(me, "erase") && [H.action, button, "action"]]} />`}<//>`;
+    <${Table} ...${table} columns=${[...columns, may(me, "erase") && [H.action, button, "action"]]} />`;
 }
 
 async function release({ hold }, report) {
@@ -41,23 +39,27 @@ async function restrictions() {
 }
 
 const moment = (at) => `${at.slice(0, 19).replace("T", " ")} UTC`;
+const liftRow = ({ memories }, report) => lift(memories.map((each) => each.id), report);
 const liftTexts = ({ at, memories }) => ({ ...O.lift, title: H.liftOf(moment(at)), open: H.lift, ask: `${O.lift.ask(memories.length)} ${H.usersStay}` });
 
+const Lists = ({ holds, restricted, ...given }) => html`
+  <${Endable} name=${H.holds} rows=${holds} none=${H.noHolds} texts=${H.release} end=${release} ...${given} columns=${[
+    [H.number, (row) => row.hold],
+    [H.covers, H.covered, "lead"],
+    [H.ground, (row) => O.holdGrounds[row.ground]],
+    [H.by, (row) => html`<bdi class="ticket">${row.placed_by}</bdi>`],
+    [H.placed, (row) => html`<time>${row.placed_at.slice(0, 10)}</time>`],
+    [H.review, (row) => html`<time>${row.review_at?.slice(0, 10) ?? "–"}</time>`],
+  ]} />
+  <${Endable} name=${H.restrictions} rows=${restricted} none=${H.noRestrictions} texts=${liftTexts} end=${liftRow} ...${given} columns=${[
+    [H.restricted, (row) => html`<time>${moment(row.at)}</time>`, "lead"],
+    [H.memories, (row) => number(row.memories.length), "number"],
+    [H.agents, (row) => [...new Set(row.memories.map((each) => each.agent))].sort().join(", ")],
+  ]} />`;
+
 export default function Holds({ me }) {
+  const found = useAnswer(() => Promise.all([getAll("/api/holds", "holds"), restrictions()]), []);
   return html`<div><h1>${H.title}</h1>
-    <p class="quiet">${H.about} <a href="#/erasures?tab=person">${H.find}</a></p>
-    <${Endable} me=${me} name=${H.holds} none=${H.noHolds} load=${() => getAll("/api/holds", "holds")} texts=${H.release} end=${release} columns=${[
-      [H.number, (row) => row.hold],
-      [H.covers, H.covered, "lead"],
-      [H.ground, (row) => O.holdGrounds[row.ground]],
-      [H.by, (row) => html`<bdi class="ticket">${row.placed_by}</bdi>`],
-      [H.placed, (row) => html`<time>${row.placed_at.slice(0, 10)}</time>`],
-      [H.review, (row) => html`<time>${row.review_at?.slice(0, 10) ?? "–"}</time>`],
-    ]} />
-    <${Endable} me=${me} name=${H.restrictions} none=${H.noRestrictions} load=${restrictions} texts=${liftTexts}
-      end=${(row, report) => lift(row.memories.map((each) => each.id), report)} columns=${[
-        [H.restricted, (row) => html`<time>${moment(row.at)}</time>`, "lead"],
-        [H.memories, (row) => number(row.memories.length), "number"],
-        [H.agents, (row) => [...new Set(row.memories.map((each) => each.agent))].sort().join(", ")],
-      ]} /></div>`;
+    <p class="quiet">${H.about} <a href="#/erasures">${H.find}</a></p>
+    <${Answer} of=${found}>${([holds, restricted]) => html`<${Lists} holds=${holds} restricted=${restricted} reload=${found.reload} me=${me} />`}<//></div>`;
 }

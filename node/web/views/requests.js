@@ -40,7 +40,7 @@ function Overview({ me }) {
         [R.due, (row) => html`<${Due} request=${row} />`],
         [R.next, (row) => nextStep(row).short],
       ]} />`}<//>
-    <h2>${R.answered}</h2><${Answered} /></div>`;
+    ${open.data && html`<h2>${R.answered}</h2><${Answered} />`}</div>`;
 }
 
 export default function Requests({ query, me }) {

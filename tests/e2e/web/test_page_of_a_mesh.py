@@ -26,6 +26,8 @@ SHOWN = {
     "graph": "module ",
     "map": "40 of 40 memories",
     "mesh": "Queries sent",
+    "requests": "No open requests.",
+    "holds": "No legal holds.",
     "erasures": "agent guest",
 }
 """A text of each view."""
@@ -91,13 +93,13 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
     with opened(home.api.url, key) as page:
 
         def view(name: str) -> None:
-            place = VIEWS[name] + ("&reach=mesh" if name == "recall" else "")
+            place = VIEWS.get(name, f"#/{name}") + ("&reach=mesh" if name == "recall" else "")
             page.goto(f"{home.api.url}/ui/{f'#/now?agent={AGENT}' if name == 'now' else place}")
             expect(page).to_have_title(f"{'Overview' if name == 'now' else name.title()} · mnemesh")
 
         expect(page.get_by_role("navigation")).to_be_visible()
         page.set_viewport_size({"width": 420, "height": 900})
-        for name in VIEWS:
+        for name in SHOWN:
             view(name)
             expect(page.get_by_role("main")).to_contain_text(SHOWN[name])
             if name in ("graph", "map"):
@@ -152,7 +154,7 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
         view("erasures")
 
         page.evaluate("() => { window.fetch = () => Promise.reject(new TypeError()) }")
-        for name in VIEWS:
+        for name in SHOWN:
             view(name)
             expect(page.get_by_role("status")).to_have_count(0)
             expect(page.get_by_role("alert")).to_contain_text("The node cannot be reached.")

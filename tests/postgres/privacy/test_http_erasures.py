@@ -465,6 +465,8 @@ async def test_a_dry_run_lists_the_approvals_that_can_be_given(edge: Edge) -> No
     begun = await ask("ben", {"project": "red"}, approve=waiting["id"], **stated)
     (request,) = (await edge.get("/api/requests")).json()["requests"]
     assert request["erasures"] == [begun["erasure_id"]]
+    plan = (await ask("ann", dry_run=True))["plan"]
+    assert (plan["earlier_erasure"], "approvals" in plan) == (begun["erasure_id"], False)
 
 
 async def test_a_project_is_erased_by_two_credentials(edge: Edge) -> None:

@@ -161,6 +161,7 @@ async def test_a_selection_is_restricted_lifted_held_and_released(served: Edge) 
             assert value(served, VISIBLE) == 2
 
         page.get_by_role("link", name="Find the data").click()
+        page.get_by_role("link", name=PERSON).click()
         search(page, "Marta")
         page.get_by_role("checkbox", name="tea").focus()
         page.keyboard.press("Space")
@@ -200,7 +201,7 @@ async def test_a_user_is_restricted_and_after_her_erasure_the_search_is_offered(
     )
 
     def walk(page: Page) -> None:
-        register(page, "case 7", "gdpr-17-1-b")
+        register(page, f"case of {ANN}", "gdpr-17-1-b")
         check_identity(page)
         page.get_by_role("link", name="Find a user by ID").click()
         ann = find(page, ANN, ANN)
@@ -223,6 +224,7 @@ async def test_a_user_is_restricted_and_after_her_erasure_the_search_is_offered(
 
     await browse(served, walk, served.token("officer"))
     assert await texts(served, ANN) == []
+    assert await served.world.value("SELECT requested_by FROM erasures") == "request 1"
 
 
 async def test_an_officer_of_a_project_gets_only_its_matches_and_actions(served: Edge) -> None:
@@ -266,7 +268,7 @@ async def test_an_erasure_whose_answer_is_lost_is_not_begun_twice(served: Edge) 
         click(page, "Erase")
         expect(page.get_by_role("region", name="Certificate")).to_be_visible()
 
-        register(page, "case 7", "contract")
+        register(page, "case\N{NO-BREAK SPACE}7", "contract")
         check_identity(page)
         page.get_by_role("link", name="Erase an agent or a project").click()
         preview(page, "agent", "support").get_by_label("Type the agent's name").fill("support")

@@ -66,6 +66,7 @@ from storage.rows.deletion.erasures import ErasureIntent, ErasureRow
 from storage.rows.deletion.scopes import Bounds, ScopeRow
 from storage.rows.deletion.tombstones import Fence
 from storage.rows.mesh import registry
+from storage.rows.privacy import subject_requests
 from storage.user_scope import UserScope
 
 MAX_REQUEST_ID = 200  # characters
@@ -447,6 +448,8 @@ async def _insert_intent(
             name_until=now + timedelta(milliseconds=keep_ms) if sealed else None,
         ),
     )
+    if request.subject_request is not None:  # here, since the caller may be gone after the commit
+        await subject_requests.add_erasure(tx, request.subject_request, erasure_id)
     bounds = Bounds.of(scope, erasure_id, epoch, request.memories)
     projects = {stone.body.project for each in request.consents for stone in each.tombstones}
     nodes = {each.node_id: "member" for each in request.consents if each.found}

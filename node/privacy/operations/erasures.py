@@ -409,7 +409,7 @@ async def start_erasure(call: Call, request: EraseRequest) -> ErasureStatus:
     started = await requests.intend(context, request)  # commits the intent to erase
     if isinstance(started, ErasureStatus):
         return started
-    if request.subject_request is not None:
+    if request.subject_request is not None:  # an earlier erasure is not linked by its intent
         await context.db.transact(subject_requests.add_erasure, request.subject_request, started)
     found = await requests.status(context, started)
     if reached(found.state, State.CERTIFIED):

@@ -119,8 +119,8 @@ async def decide(
 
 async def add_erasure(tx: Tx, number: int, erasure_id: str) -> None:
     """Record an erasure that fulfils the request. Idempotent."""
-    await tx.execute(SQL.add_erasure, number=number, erasure_id=erasure_id)
-    await _log(tx, number)
+    if await tx.fetchval(SQL.add_erasure, number=number, erasure_id=erasure_id):
+        await _log(tx, number)
 
 
 async def waiting(tx: Tx, now: datetime, limit: int) -> list[WaitingRequest]:

@@ -60,9 +60,9 @@ UPDATE subject_requests SET decision = :decision, refusal_ground = :refusal_grou
 WHERE number = :number;
 
 -- name: add_erasure
--- Record an erasure that fulfils the request.
+-- Record an erasure that fulfils the request; returns no row if it is recorded already.
 UPDATE subject_requests SET erasures = erasures || :erasure_id::text
-WHERE number = :number AND NOT :erasure_id::text = ANY (erasures);
+WHERE number = :number AND NOT :erasure_id::text = ANY (erasures) RETURNING true;
 
 -- name: references_of
 -- The references of the requests that these erasures fulfil, oldest request first.

@@ -22,6 +22,7 @@ from erasure.tier_registry import OTHER_TIERS
 from node.asgi.application import Application
 from node.http.openapi import ALL_ROUTES
 from node.version import commit
+from storage.errors import Unavailable
 from storage.identity import clock
 from storage.rows.deletion import erasures
 from tests.support.erasure_scopes import erased, filled
@@ -439,6 +440,24 @@ async def test_an_agent_erases_itself_and_no_other(edge: Edge) -> None:
         again = await edge.post(place, {"scope": {"kind": "agent", "id": name}}, token=own)
         assert again.json().get("certificate"), again.text
     assert await edge.world.value("SELECT count(*) FROM memories WHERE kind = 'cell'") == 0
+
+
+async def test_an_erasure_is_linked_although_its_call_ends_after_the_intent(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A reload ends the call so. The memories are gone then, and no search could link them."""
+
+    async def interrupted(*_: object) -> None:
+        raise Unavailable
+
+    monkeypatch.setattr(driver, "hide", interrupted)
+    stored = (await edge.post("/api/memory/remember", {"content": "Marta owes rent"})).json()
+    registered = {"reference": "case 7", "basis": "contract", "identity_checked": True}
+    await edge.post("/api/requests", registered)
+    body = {"memories": [stored["id"]], "subject_request": 1}
+    assert (await edge.post("/api/erasures/selection", body)).status_code == 503
+    (request,) = (await edge.get("/api/requests")).json()["requests"]
+    assert request["erasures"] == [await edge.world.value("SELECT erasure_id FROM erasures")]
 
 
 async def test_a_dry_run_lists_the_approvals_that_can_be_given(edge: Edge) -> None:

@@ -46,12 +46,13 @@ export async function searchNode(names, member, report) {
 /** A memory that two members report is listed for each, since one of the reports may be false. */
 export const keyOf = (match) => `${match.node_id}/${match.id}`;
 
+/** A text in the form in which names and filters are compared. */
 export const folded = (text) => text.normalize().toLowerCase();
 
 /** Whether a match was found by this line of the search. */
 export const isFoundBy = (match, name) => match.matched.some((reason) => folded(reason).endsWith(`: ${folded(name)}`));
 
-/** A fault's message without its closing advice to run a command, which an officer's token may not. */
+/** A fault's message without its full stop, and without the advice to run a command that officers may not use. */
 export const causeOf = (fault) => fault.message.replace(/; see `mnemesh members`$|\.$/, "");
 
 /** The matches of all nodes, oldest first. A member's memory with a copy here is listed once. */
@@ -61,7 +62,7 @@ export function mergeMatches([own, ...members]) {
   return [...own.matches, ...others].sort((a, b) => a.created_at.localeCompare(b.created_at) || a.id.localeCompare(b.id));
 }
 
-export const hasAnswered = (node) => ["searched", "partial", "cut"].includes(node.state);
+const hasAnswered = (node) => ["searched", "partial", "cut"].includes(node.state);
 
 /** The fields of `erase_selection` for these matches. A copy is also listed with its home, if that answered. */
 export function selectionFields(matches, nodes) {

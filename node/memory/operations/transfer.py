@@ -346,17 +346,16 @@ async def import_memories(call: Call, given: ImportInput) -> ImportReport:
         raise InvalidInput("the body has no lines")
     outcomes = await _in_batches(call, given.lines, partial(_store, call))
     count_deduped(call, list(outcomes.values()))
-    new = [
-        (done.memory, line)
+    accepted = [
+        (done, line)
         for number, line in given.lines.items()
-        if isinstance(done := outcomes[number], RememberResult)
-        and not done.deduped
-        and isinstance(line, ImportLine)
+        if isinstance(done := outcomes[number], RememberResult) and isinstance(line, ImportLine)
     ]
-    await restore(call.services.sessions, ((row, one.session) for row, one in new if one.session))
-    for row, one in new:
-        if one.hints:
-            await restore_hints(call.services.writing, row, one.hints)
+    in_sessions = [(done, line.session) for done, line in accepted if line.session]
+    await restore(call.services.sessions, in_sessions)
+    for done, line in accepted:
+        if line.hints and not done.deduped:
+            await restore_hints(call.services.writing, done.memory, line.hints)
     report = _report(call, outcomes)
     metrics = call.services.metrics.gossip
     # Counts deleted data that was kept from coming back; G9 is the label for imports.

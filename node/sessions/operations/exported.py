@@ -6,12 +6,14 @@ The record of contexts is a log, and is not exported.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from node.api.inputs import Input, Label, Timestamp
 from node.api.results import Result, Time
 from node.memory.writing.drafts import MAX_LABEL
+from node.memory.writing.writer import RememberResult
 from node.sessions.store import Sessions
 from storage.model import Memory, MemoryId, iso_time, to_ms
 from storage.postgres.pool import Tx
@@ -76,11 +78,34 @@ async def free_key(tx: Tx, key: SessionKey, given: ImportedSession) -> str:
     return key.key[: MAX_LABEL - len(suffix)] + suffix
 
 
-async def restore(store: Sessions, imported: Iterable[tuple[Memory, ImportedSession]]) -> None:
-    """Create the sessions of memories that an import has stored."""
-    for key, given in {key_of(row): given for row, given in imported}.items():
-        if key is not None:
-            await store.start(key, given.harness, given.started_at, imported=True)
-            await store.start(key, given.harness, given.active_at, imported=True)
-            if given.ended_at is not None:
-                await store.end(key, given.ended_at)
+async def restore(
+    store: Sessions, imported: Iterable[tuple[RememberResult, ImportedSession]]
+) -> None:
+    """Create or update the sessions of the memories that an import has accepted."""
+    results: dict[SessionKey, list[RememberResult]] = defaultdict(list)
+    described: dict[SessionKey, ImportedSession] = {}
+    for result, given in imported:
+        if key := key_of(result.memory):
+            results[key].append(result)
+            described[key] = given
+    for key, given in described.items():
+        if await _is_restored(store, key, results[key]):
+            continue
+        await store.start(key, given.harness, given.started_at, imported=True)
+        await store.start(key, given.harness, given.active_at, imported=True)
+        if given.ended_at is not None:
+            await store.end(key, given.ended_at)
+
+
+async def _is_restored(store: Sessions, key: SessionKey, results: Sequence[RememberResult]) -> bool:
+    """Whether the session had all of these memories before this import.
+
+    It is not enough that they were stored, since an import can be interrupted after that step.
+    """
+    if not all(each.deduped for each in results):
+        return False
+    session = await store.read(key, keep=False)
+    if session is None:
+        return False
+    positions = [each.memory.position for each in results if each.memory.superseded_by is None]
+    return all(position is None or position < session.next_position for position in positions)

@@ -135,6 +135,24 @@ async def test_an_export_recreates_its_sessions(edge: Edge) -> None:
     assert again["known"] == 2
 
 
+@pytest.mark.parametrize("lost", ["DELETE FROM sessions", "UPDATE sessions SET next_position = 1"])
+async def test_repeating_an_interrupted_import_completes_its_session(edge: Edge, lost) -> None:
+    await append(edge, "s", "Where is the boat moored?", "At the south pier")
+    exported = (await edge.get("/api/memory/export")).text
+    headers = {"Content-Type": "application/x-ndjson"}
+
+    async def sessions_after_import():
+        report = await edge.request("POST", "/api/memory/import", content=exported, headers=headers)
+        assert report.json()["deduped"] == 2, report.text
+        return (await edge.get("/api/sessions")).json()["sessions"]
+
+    before = (await edge.get("/api/sessions")).json()["sessions"]
+    await edge.world.rows(lost)  # as if the node had stopped right after it stored the turns
+    assert await sessions_after_import() == before
+    ended = await call(edge, "end", session="s")
+    assert await sessions_after_import() == [ended]
+
+
 async def test_the_client_and_the_tools_keep_a_conversation(port: Port) -> None:
     async with port.client() as client:
         parts = {"role": "assistant", "content": [{"type": "text", "text": "It is red"}]}

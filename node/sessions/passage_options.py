@@ -34,6 +34,8 @@ class PassageOptions:
 
     A context has one entry for each memory, so a passage includes what the profile has `quoted`
     from the same text, and the question that the next turn answers.
+
+    `at` is the index of a candidate. The `offered` candidates may enter the context whole.
     """
 
     def __init__(
@@ -50,30 +52,43 @@ class PassageOptions:
         """Add the passages for one question, from users' turns and the texts `with_passage`."""
         candidates = self._candidates
         keywords = keywords_of(matches.words, matches.word_shares)
-        best = []
+        users_turns = []
         for at, share in matches.best.items():
-            if at not in candidates.memories or not (at in with_passage or candidates.by_user[at]):
+            by_user = candidates.by_user[at]
+            needs_passage = by_user or at in with_passage
+            if not (needs_passage and self._may_show_any_part(at)):
                 continue
             text = candidates.memories[at].content
-            # Where only a quotation is offered, the rest may belong to another repository.
-            if at not in self._offered and self._quoted.get(at) != text:
-                continue
-            if candidates.by_user[at] and is_one_passage(text):
+            if by_user and is_one_passage(text):
                 self.passages.setdefault(at, Passage(text, share))
             self._add(at, keywords)
-            best.append(at)
-        best.sort(key=lambda at: -self.passages[at].share)
-        for at in [each for each in best if candidates.by_user[each]][:MATCHES_WITH_REPLY]:
-            others = [candidates.after(at)]
-            if self._may_be_choice(at) and candidates.question(at):
-                others.append(candidates.before(at))
-            for other in others:
-                if (
-                    other in with_passage
-                    and other in self._offered
-                    and not candidates.by_user[other]
-                ):
+            if by_user:
+                users_turns.append(at)
+
+        users_turns.sort(key=lambda at: -self.passages[at].share)
+        for at in users_turns[:MATCHES_WITH_REPLY]:
+            for other in self._other_side_of(at):
+                if other in with_passage:
                     self._add(other, keywords, least_share=self.passages[at].share)
+
+    def _may_show_any_part(self, at: int) -> bool:
+        """Whether the whole text of a candidate may enter the context.
+
+        The profile can quote "I'm colour-blind" from a message in another repository. The rest of
+        that message is not on offer, so no passage may be cut from it.
+        """
+        if at not in self._candidates.memories:  # its text was not read
+            return False
+        is_quoted_whole = self._quoted.get(at) == self._candidates.memories[at].content
+        return at in self._offered or is_quoted_whole
+
+    def _other_side_of(self, at: int) -> list[int]:
+        """The offered reply to a user's turn, and the turn with the options if the user chose."""
+        candidates = self._candidates
+        turns = [candidates.after(at)]
+        if self._may_be_choice(at) and candidates.question(at):
+            turns.append(candidates.before(at))
+        return [each for each in turns if each in self._offered and not candidates.by_user[each]]
 
     def add_ending(self, at: int) -> None:
         """Add the start and the last sentence of a turn, unless the turn has a passage."""
@@ -86,6 +101,7 @@ class PassageOptions:
             self.passages[at] = Passage(shown, 0.0)
 
     def _add(self, at: int, keywords: Sequence[Keyword], least_share: float = 0.0) -> None:
+        """Add a text's best passage. With `least_share`, a reply counts as much as its question."""
         passage = self.passages.get(at)
         if passage is None:
             options = self._options_in(at)
@@ -100,7 +116,8 @@ class PassageOptions:
         candidates = self._candidates
         text = candidates.memories[at].content
         question = candidates.question(candidates.after(at)) or ""
-        pieces = [each.strip() for each in (*self._quoted.get(at, "").split(GAP), question)]
+        in_profile = self._quoted.get(at, "").split(GAP)
+        pieces = [each.strip() for each in (*in_profile, question)]
         starts = {piece: text.rfind(piece) for piece in pieces if piece}
         return [Span(start, start + len(piece)) for piece, start in starts.items() if start >= 0]
 
@@ -116,8 +133,10 @@ class PassageOptions:
         return [_last_sentences(text, question.start, MAX_WHOLE_CHARS)] if question else []
 
     def _may_be_choice(self, at: int) -> bool:
+        """Whether a turn is a user's short remark, such as "the middle one"."""
         candidates = self._candidates
-        if at not in self._offered and at not in self._quoted:
+        may_be_shown = at in self._offered or at in self._quoted
+        if not may_be_shown:
             return False
         text = candidates.memories[at].content
         is_remark = bool(candidates.by_user[at]) and not candidates.ends_in_question[at]

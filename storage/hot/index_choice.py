@@ -46,8 +46,9 @@ class IndexChooser:
         self._dim = dim
         self.verdict: Verdict | None = None
         self.writes_since_trial = 0
-        self.narrow_searches = 0
-        """Searches by vector since the last one that the graph could have served."""
+        self.vector_searches = 0
+        self.last_broad_search = 0
+        """The value of `vector_searches` at the last search that a graph could have served."""
 
     def choose(self, settings: HotSettings, size: int, expected: int, *, is_linked: bool) -> Choice:
         """The choice for `size` general residents, which a running load raises to `expected`."""
@@ -70,7 +71,8 @@ class IndexChooser:
         # An existing graph is kept a little longer, or it would be built time and again.
         if size <= (0.75 * few if is_linked else few):
             return Choice(False, f"at most {few:,} memories without a user are in RAM")
-        if self.narrow_searches >= max(NARROW_SEARCHES, size):
+        narrow_searches = self.vector_searches - self.last_broad_search
+        if narrow_searches >= max(NARROW_SEARCHES, size):
             return Choice(False, "every recent search covered only a small part of the memories")
         if settings.index == "auto" and self._dim < MIN_DIMENSION:
             return Choice(True, "the vectors have too few dimensions for a fast scan")

@@ -1,4 +1,8 @@
-"""The hot graph as parts of a search, and a search of it by vector alone."""
+"""The hot graph as parts of a search, and a search of it by vector alone.
+
+Residents that the same viewers may read form a class. `seen` has a 1 for each class that a search
+may read, and `visible` is the number of residents in those classes.
+"""
 
 from __future__ import annotations
 
@@ -74,7 +78,7 @@ class Searcher:
         used = state.rows.used
         state.searches += 1
         if unit is not None:
-            state.chooser.narrow_searches += 1  # unless `_near_by_graph` resets the count
+            state.chooser.vector_searches += 1
         conditions = conditions_of(filters) if filters.has_other_filters else []
         indexed = None
         if filters.is_indexed:
@@ -89,15 +93,16 @@ class Searcher:
             seen = mask.personal.of(residents.classes)
             passing = indexed
             if conditions:
-                passing = matching_rows(
-                    table, used, own if indexed is None else indexed, conditions
-                )
+                to_check = own if indexed is None else indexed
+                passing = matching_rows(table, used, to_check, conditions)
+            own_classes = state.rows.classes.take(own)
+            visible = int(np.count_nonzero(seen.take(own_classes)))
             parts.append(
                 Part(
                     table,
                     used,
                     seen,
-                    int(np.count_nonzero(seen.take(state.rows.classes.take(own)))),
+                    visible,
                     [Packed(residents.terms, mean_words)],
                     rows=own,
                     chosen=self._mask_of(passing),
@@ -166,11 +171,13 @@ class Searcher:
         state = self._state
         index = state.index
         ef = state.ef
+        # The graph returns hidden rows too. If half are visible, 10 neighbours take 20 rows.
         count = math.ceil(min(wanted, ef) * index.live / visible)
         is_narrow = visible < NARROW_SHARE * index.live and state.settings.index != "graph"
         if is_narrow or count > FETCH_LIMIT:
             return None
-        state.chooser.narrow_searches = 0
+        # This counts without a graph too, since it tells the chooser that one would be of use.
+        state.chooser.last_broad_search = state.chooser.vector_searches
         labels = index.nearest(unit, count, ef) if state.has_usable_graph else None
         if labels is None:
             return None
@@ -203,6 +210,7 @@ class Searcher:
         """
         index = self._state.index
         current = self._state.rows.labels.item
+        # A label has its row in the low bits, and a row that is used again gets a new label.
         resident = [each for each in labels if current(each & ROW_MASK) == each]
         vectors = index if index.is_flat else index.unlinked
         return vectors.cosines(resident, unit)
@@ -256,17 +264,17 @@ class Searcher:
             raise InvalidInput(f"k must be between 1 and {MAX_K}")
         with self.lock:
             state.searches += 1
-            records, visible = self.records, len(state.residents)
+            records = self.records
+            visible = len(state.residents)
             if not visible:
                 return []
             seen = np.ones(len(state.residents.classes.by_number), np.int8)
             part = self._general(seen, visible, (), partial(self._near_by_graph, unit, k + SPARE))
             scope = Scope([part], _ALWAYS, accept=accept and (lambda _, row: accept(records[row])))
             near = nearest(scope, unit, k + SPARE)
-            if len(near) == k + SPARE and near[k - 1][2] - near[-1][2] < TOO_CLOSE:
-                near = nearest(scope, unit, MAX_K + SPARE)
-                near = [each for each in near if near[k - 1][2] - each[2] < TOO_CLOSE]
             rows = [row for _, row, _ in near]
+            if len(_possibly_best(near, k)) == k + SPARE:  # the tie may go on beyond the spare rows
+                rows = _possibly_best(nearest(scope, unit, MAX_K + SPARE), k)
             found = zip((records[row] for row in rows), self.exact_cosines(rows, unit), strict=True)
             hits = [HotHit(record, cosine) for record, cosine in found]
         self.note_duration(time.perf_counter() - begun)
@@ -290,3 +298,11 @@ class Searcher:
                 seen = mask.personal.of(classes)
                 found.update(who for who, x in speakers.named_of(mask.user_id, words) if seen[x])
             return found
+
+
+def _possibly_best(near: Sequence[tuple[Part, int, float]], k: int) -> list[int]:
+    """The first `k` rows of `nearest`, and those that only rounding may have put behind them."""
+    if not near:
+        return []
+    _, _, last_cosine = near[:k][-1]
+    return [row for _, row, cosine in near if last_cosine - cosine < TOO_CLOSE]

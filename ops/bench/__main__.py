@@ -94,8 +94,8 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         f" ({', '.join(LOADS)});"
         " ask: run only this part; quality: bundled, minilm, signals, graph or teams;"
         " interests: watch or mesh;"
-        " chat: any of pgvector, history, session, tokens, http, returning, reader, minilm and"
-        " release, with commas between them;"
+        " chat: any of pgvector, history, session, tokens, http, returning, reader, nodes,"
+        " minilm and release, with commas between them;"
         " peers: ambitions, for only the recalls next to pgvector;"
         " against: users, index for --size general memories,"
         " or laptop for the start and idling (3 minutes)",

@@ -40,7 +40,7 @@ def measure(tasks: Sequence[Task], node: Node, result: Result, console: Console)
     console.print("contexts ...")
     named = {each.name: each for each in tasks}
     for name in (each for each in CONVERSATIONS if each in named):
-        for budget in (BUDGET, 2 * BUDGET):
+        for budget in (BUDGET, 2 * BUDGET, 4 * BUDGET):
             figure, share = f"context_{budget}_{name}", evidence_in(node, named[name], budget)
             result.figures[figure] = round(share, 4)
             if least := EVIDENCE.get((name, budget)):

@@ -90,7 +90,7 @@ class Benchmark:
         past = self.chats.past(self.users, TURNS_PER_USER)
         async with AsyncClient(self.node.workspace) as client:
             await by_tasks(store_chat, [*enumerate(past)], clients=8)
-        await Servers.of_node(self.node).wait_until_quiet()
+        await Servers.of_nodes(self.node).wait_until_quiet()
 
     def without_rule(self) -> None:
         end = time.monotonic() + min(len(self.users), 60)
@@ -116,7 +116,7 @@ class Benchmark:
         """Nearly all turns are older than the first rule's TTL, but that rule selects none."""
         self._reload(conversation_ttl="90d", rules=[{"tags": "routine", "ttl": "1h"}])
         self._command("retention", "run")
-        asyncio.run(Servers.of_node(self.node).wait_until_quiet())
+        asyncio.run(Servers.of_nodes(self.node).wait_until_quiet())
         time.sleep(STATISTICS_S)
         before = self._value(ROWS_READ)
         self._command("retention", "run")

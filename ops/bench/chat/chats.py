@@ -29,6 +29,10 @@ class Chat:
     messages: Sequence[Message]
     stored: int = 0
 
+    def shard(self, nodes: int) -> int:
+        """The number of the user's node. A hash would divide so few users unevenly."""
+        return USERS.index(self.user) % nodes
+
 
 class Chats:
     """Gives each user one history, and makes new chats from the remaining histories."""

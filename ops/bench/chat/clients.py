@@ -7,7 +7,7 @@ import http.client
 import json
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 from urllib.parse import urlsplit
@@ -53,6 +53,19 @@ class _PythonClient:
 
 
 @dataclass(frozen=True, slots=True)
+class _RoutingClient:
+    """Sends each call to the node of its user."""
+
+    by_node: Sequence[ChatClient]
+
+    async def context(self, chat: Chat, prompt: str) -> Context:
+        return await self.by_node[chat.shard(len(self.by_node))].context(chat, prompt)
+
+    async def append(self, chat: Chat, conversation: Sequence[Message]) -> int:
+        return await self.by_node[chat.shard(len(self.by_node))].append(chat, conversation)
+
+
+@dataclass(frozen=True, slots=True)
 class _HttpClient:
     """Uses the standard library in a thread, for the reason that `request_load` gives."""
 
@@ -89,6 +102,13 @@ async def python_client(node: Node, max_tokens: int) -> AsyncIterator[ChatClient
     async with AsyncClient(node.workspace) as client:
         await client.ping()  # connects
         yield _PythonClient(client, max_tokens)
+
+
+@asynccontextmanager
+async def routing_client(nodes: Sequence[Node], max_tokens: int) -> AsyncIterator[ChatClient]:
+    async with AsyncExitStack() as stack:
+        clients = [python_client(node, max_tokens) for node in nodes]
+        yield _RoutingClient([await stack.enter_async_context(each) for each in clients])
 
 
 @asynccontextmanager

@@ -19,21 +19,21 @@ from typing import Any, Final
 
 from rich.console import Console
 
-from mnemesh import AsyncClient
+from mnemesh import AsyncClient, BlockingClient
 from node.cli.model_choice import choose_model
 from node.process.workspace import Workspace
 from ops.bench import peer_postgres
 from ops.bench.bench_node import cpu_s_of, on_a_node, resident_mib
 from ops.bench.chat.by_hand import ByHand, open_by_hand
 from ops.bench.chat.chats import USERS, Chat, Chats, History, invent_histories, read_histories
-from ops.bench.chat.clients import http_client, python_client
+from ops.bench.chat.clients import http_client, python_client, routing_client
 from ops.bench.chat.report import report
 from ops.bench.chat.rounds import Round, Servers, play, postmaster_in, readers_of
 from ops.bench.releases import LAST_RELEASE, export
 from ops.bench.request_load import by_tasks
 from ops.bench.result import Result
 from ops.mesh.mesh_run import wait_until
-from ops.mesh.nodes import ROOT, UP, Node
+from ops.mesh.nodes import ROOT, UP, Node, free_port
 
 SIZE: Final = 10_000
 """Turns of all users before the first exchange. A smaller size also makes the loads shorter."""
@@ -72,10 +72,11 @@ PARTS: Final = {
     "http": (CROWD, Load("http", clients=16, chats=16, over_http=True)),
     "returning": (ALONE,),
     "reader": (CROWD,),
+    "nodes": (),
     "minilm": (),
     "release": (),
 }
-"""The loads that each part adds to the rounds. The last four parts have a step after the rounds."""
+"""The loads that each part adds to the rounds. The last five parts have a step after the rounds."""
 RETURNING: Final = (Load("returning", clients=1, chats=8), Load("returning", clients=16, chats=16))
 WITH_READER: Final = replace(CROWD, kind="reader")
 MINILM_USERS: Final = USERS[:2]
@@ -143,7 +144,7 @@ class Service:
 
         async with AsyncClient(self.node.workspace) as client:
             await by_tasks(store_chat, chats, clients=2)
-        await Servers.of_node(self.node).wait_until_quiet()
+        await Servers.of_nodes(self.node).wait_until_quiet()
 
     def new_chats(self, load: Load) -> list[Chat]:
         return self.chats.new(load.users, self.shortened(load.chats), load.stored_turns)
@@ -155,7 +156,7 @@ class Service:
             await self.store(chats)
         client = http_client if load.over_http else python_client
         connect = partial(client, self.node, load.max_tokens)
-        measured = await play(chats, connect, load.clients, Servers.of_node(self.node))
+        measured = await play(chats, connect, load.clients, Servers.of_nodes(self.node))
         self.turns += 2 * len(measured.append_s)
         return measured
 
@@ -167,14 +168,14 @@ class Service:
         wait_until(lambda: api.get("/api/status")["resident"] <= 1, WAIT_S, "the eviction")
         self.node.write_config()
         api.post("/api/reload")
-        await Servers.of_node(self.node).wait_until_quiet()
+        await Servers.of_nodes(self.node).wait_until_quiet()
 
     async def restart(self, readers: int) -> None:
         self.node.stop()
         self.node.program = (*UP, "--readers", str(readers))
         self.node.start()
         wait_until(lambda: len(readers_of(self.node)) == readers, WAIT_S, "the readers")
-        await Servers.of_node(self.node).wait_until_quiet()
+        await Servers.of_nodes(self.node).wait_until_quiet()
 
 
 @dataclass(slots=True)
@@ -192,9 +193,11 @@ class Benchmark:
         return self.service.node.workspace.parent
 
     async def run(self, parts: Collection[str], minilm: str) -> None:
-        if set(parts) != {"minilm"}:
+        if not set(parts) <= {"nodes", "minilm"}:  # these two have nodes of their own
             await self._with_bundled_model(parts)
         self.service.node.stop()
+        if "nodes" in parts:
+            await self._with_two_nodes()
         if "minilm" in parts:
             await self._with_minilm(minilm)
         if "release" in parts:
@@ -259,7 +262,7 @@ class Benchmark:
                     )
 
     async def _play_by_hand(self, by_hand: ByHand, load: Load, chats: Sequence[Chat]) -> None:
-        servers = Servers(postmaster_in(self.folder / peer_postgres.FOLDER))
+        servers = Servers([postmaster_in(self.folder / peer_postgres.FOLDER)])
         measured = await play(chats, lambda: nullcontext(by_hand), load.clients, servers)
         self.rounds[load.name].append(measured)
 
@@ -282,6 +285,31 @@ class Benchmark:
         for load in RETURNING:
             await self.service.make_cold()
             self.rounds[load.name].append(await self.service.play(load))
+
+    async def _with_two_nodes(self) -> None:
+        """Play the same chats in turns on one node, and on two that divide the users."""
+        self.console.print("with one node and with two ...")
+        config = self.service.node.config
+        with (
+            self._other_service("single", config) as single,
+            self._other_service("a", config) as first,
+            self._other_service("b", config) as second,
+        ):
+            nodes = [first.node, second.node]
+            await asyncio.to_thread(_share_project, *nodes)
+            past = single.past()
+            await single.store(past)
+            for number, service in enumerate((first, second)):
+                await service.store([chat for chat in past if chat.shard(len(nodes)) == number])
+
+            connect = partial(routing_client, nodes, CROWD.max_tokens)
+            servers = Servers.of_nodes(*nodes)
+            for load in (WARM_UP, *[CROWD] * single.shortened(ROUNDS)):
+                chats = single.new_chats(load)
+                on_one = await single.play(load, chats)
+                on_two = await play(chats, connect, load.clients, servers)
+                self.rounds[f"one_node_{load.name}"].append(on_one)
+                self.rounds[f"two_nodes_{load.name}"].append(on_two)
 
     async def _with_minilm(self, name_or_folder: str) -> None:
         self.console.print("with MiniLM ...")
@@ -320,6 +348,15 @@ class Benchmark:
     def _note(self, name: str, meaning: str, value: float) -> None:
         self.result.figures[name] = round(value, 1)
         self.result.notes.append(f"{value:,.0f} {meaning}")
+
+
+def _share_project(first: Node, second: Node) -> None:
+    """Put the own agents of two nodes into one project."""
+    with BlockingClient(first.workspace) as inviter, BlockingClient(second.workspace) as joiner:
+        project = inviter.project("service")
+        project.agent("default")
+        ticket = project.invite(listen=f"127.0.0.1:{free_port()}")
+        joiner.join(ticket, name=second.name).agent("default")
 
 
 def _disk_bytes(node: Node) -> int:

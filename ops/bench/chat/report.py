@@ -31,7 +31,11 @@ CPU_AMBITIONS: Final = (
     ("long_session_1", "usual_1", 2.0, "CPU in a session of 200 turns / the usual exchange"),
     ("long_history_1", "usual_1", 2.0, "CPU with a history of 5,000 turns / the usual exchange"),
 )
-RATE_AMBITION: Final = 0.5
+RATE_AMBITIONS: Final = (
+    # the load, the one that it is divided by, the lowest ratio, the meaning
+    ("usual_16", "by_hand_16", 0.5, "exchanges a second / by hand, 16 clients"),
+    ("two_nodes_usual_16", "one_node_usual_16", 1.5, "exchanges a second on two nodes / on one"),
+)
 
 
 def report(loads: Mapping[str, Sequence[Round]], result: Result, console: Console) -> None:
@@ -50,10 +54,10 @@ def report(loads: Mapping[str, Sequence[Round]], result: Result, console: Consol
         failed += len(faults)
     result.check("failed", "exchanges with an error or a wrong answer", failed, "==", 0)
 
-    if "by_hand_16" in figures:
-        ratio = figures["usual_16"]["per_s"] / figures["by_hand_16"]["per_s"]
-        meaning = "exchanges a second / by hand, 16 clients"
-        result.aim("usual_16_rate", meaning, ratio, ">=", RATE_AMBITION)
+    for name, base, goal, meaning in RATE_AMBITIONS:
+        if name in figures and base in figures:
+            ratio = figures[name]["per_s"] / figures[base]["per_s"]
+            result.aim(f"{name}_rate", meaning, ratio, ">=", goal)
     for name, base, goal, meaning in CPU_AMBITIONS:
         if name in figures and base in figures:
             ratio = figures[name]["all_cpu_ms"] / figures[base]["all_cpu_ms"]

@@ -30,19 +30,23 @@ LONGEST_BACKGROUND_S: Final = 300
 class Servers:
     """The processes that serve a chat."""
 
-    postmaster: int
-    node_and_readers: Sequence[int] = ()
+    postmasters: Sequence[int]
+    nodes_and_readers: Sequence[int] = ()
 
     @classmethod
-    def of_node(cls, node: Node) -> Servers:
-        assert node.process is not None
-        return cls(postmaster_in(node.workspace), [node.process.pid, *readers_of(node)])
+    def of_nodes(cls, *nodes: Node) -> Servers:
+        processes = []
+        for node in nodes:
+            assert node.process is not None
+            processes += [node.process.pid, *readers_of(node)]
+        return cls([postmaster_in(node.workspace) for node in nodes], processes)
 
     def cpu_s(self) -> dict[str, float]:
-        backends = [child.pid for child in psutil.Process(self.postmaster).children()]
+        postmasters = map(psutil.Process, self.postmasters)
+        backends = [child.pid for each in postmasters for child in each.children()]
         return {
-            "node": cpu_s_of(self.node_and_readers),
-            "postgres": cpu_s_of([self.postmaster, *backends]),
+            "node": cpu_s_of(self.nodes_and_readers),
+            "postgres": cpu_s_of([*self.postmasters, *backends]),
         }
 
     async def wait_until_quiet(self) -> None:

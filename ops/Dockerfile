@@ -5,7 +5,8 @@
 #   docker exec mnemesh mnemesh remember "Alice likes tea"
 #
 # The volume contains the keys and all memories. HTTP listens inside the container only; ops/compose.yaml
-# shows a mesh, and docs/security.md what other machines need. docs/running.md has the build arguments.
+# shows a mesh, and docs/guides/operators/remote-access.md what other machines need.
+# docs/reference/platforms.md has the build arguments.
 
 FROM python:3.11-slim-trixie AS build
 # hnswlib has no wheels, and the kernels of the search are compiled too.

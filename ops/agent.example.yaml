@@ -177,14 +177,15 @@ erasure:                            # An erasure deletes data on every node and 
   mode: clear                       # [cold] Memories are stored unencrypted, so `clear` is the only mode.
 
 backup:                             # [cold] A keyring encrypts backups, so that erasures reach them too (see
-                                    # docs/backup.md).
+                                    # docs/guides/operators/backup.md).
   keyring: null                     # The node keeps the keys of its encrypted backups in this file, which needs an
                                     # absolute path outside the workspace. With null, backups are not encrypted. The
                                     # value `none` lets a node start without the keyring that it has used so far.
   keyring_copies: null              # You declare that your copies and snapshots of the keyring are kept for this long
                                     # (0d to 10y).
 
-auth:                               # The node authenticates its callers and limits their rates (see docs/security.md).
+auth:                               # The node authenticates its callers and limits their rates (see
+                                    # docs/reference/access.md).
   mode: local                       # [cold] The HTTP API serves only this machine (`local`), also serves other machines
                                     # that have a token (`hybrid`), or requires a token even from the node's own user
                                     # (`team`).
@@ -288,7 +289,7 @@ reranker:                           # [cold] An optional cross-encoder rescores 
   threads: null                     # The reranker runs on this many threads (1 to 256), or with null on one per core.
 
 knowledge:                          # [hot] The knowledge graph holds entities with their claims and links (see
-                                    # docs/knowledge.md).
+                                    # docs/reference/knowledge.md).
   supersede: true                   # If true, a new value of a claim replaces the earlier value that it corrects.
   traversal:                        # The keys under `traversal` limit how much of the graph a recall reads. Constraints
                                     # count toward no limit.
@@ -316,7 +317,7 @@ knowledge:                          # [hot] The knowledge graph holds entities w
     decay_interval_sessions: 10     # A round of decay runs whenever this many sessions have ended (1 to 1000).
 
 language_model:                     # [hot] An optional language model extracts facts and writes summaries (see
-                                    # docs/knowledge.md).
+                                    # docs/reference/language-model.md).
   base_url: null                    # The node calls the OpenAI-compatible server at this URL, such as
                                     # `http://localhost:8080/v1`. With null, it uses no language model.
   model: null                       # The node asks the server for the model with this name.
@@ -356,7 +357,7 @@ pipeline:                           # [hot] The pipeline compares new memories w
   destructive: false                # If true, the pipeline supersedes a replaced memory without review.
 
 ask:                                # [hot] A mesh recall sends its query to other members of the project (see
-                                    # docs/security.md).
+                                    # docs/explanations/security.md).
   serve: true                       # If false, the node answers no queries of other members and sends them no digest (a
                                     # summary of what it stores).
   members: 3                        # A mesh recall asks this many peers in parallel (1 to 8).
@@ -373,7 +374,7 @@ retention:                          # [hot] Retention deletes rows whose time to
                                     # are kept.
   rules: []                         # Each rule has a `ttl` (at least 1h) for the memories that it selects by `agent`,
                                     # `project`, `type`, `tags`, `source_type`, `source_id` or `pinned`. The first
-                                    # matching rule decides (see docs/retention.md).
+                                    # matching rule decides (see docs/reference/retention.md).
   interval: 1h                      # Retention runs its rules and its quick steps at this interval (60s to 7d).
   lifecycle_interval: 6h            # Retention runs its slower steps, such as purging deleted memories, at this
                                     # interval (60s to 7d).

@@ -1,4 +1,7 @@
-"""Tickets, and the messages of a node that is not a member; see docs/protocol.md. No IO."""
+"""Tickets, and the messages of a node that is not a member. No IO.
+
+See docs/reference/protocol.md.
+"""
 
 from __future__ import annotations
 

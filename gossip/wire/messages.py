@@ -1,4 +1,4 @@
-"""The messages between peers; see docs/protocol.md.
+"""The messages between peers; see docs/reference/protocol.md.
 
 A frame holds one message: an array whose first item is the integer tag. Tags are never reused and a
 published message never changes its fields; another layout is a new message. Signed bodies are

@@ -312,7 +312,7 @@ class Candidates(Record, frozen=True, kw_only=True):
 
 
 class ChangeItem(TypedDict, total=False):
-    """An ontology operation; `payload` has its fields, see `docs/knowledge.md`."""
+    """An ontology operation; `payload` has its fields, see `docs/reference/ontology.md`."""
 
     source_kind: str
     source_id: str

@@ -149,9 +149,10 @@ class Config(Section):
     # An erasure deletes data on every node and signs a certificate. A running erasure keeps the
     # values that it started with.
     erasure: ErasureSection = ErasureSection()
-    # A keyring encrypts backups, so that erasures reach them too (see docs/backup.md).
+    # A keyring encrypts backups, so that erasures reach them too (see
+    # docs/guides/operators/backup.md).
     backup: BackupSection = BackupSection()
-    # The node authenticates its callers and limits their rates (see docs/security.md).
+    # The node authenticates its callers and limits their rates (see docs/reference/access.md).
     auth: AuthSection = AuthSection()
     # You can declare agents in this file instead of adding them with commands.
     agents: AgentsSection = AgentsSection()
@@ -167,13 +168,16 @@ class Config(Section):
     search: Hot[SearchSection] = SearchSection()
     # An optional cross-encoder rescores the best hits of a recall. It needs onnxruntime.
     reranker: RerankerSection = RerankerSection()
-    # The knowledge graph holds entities with their claims and links (see docs/knowledge.md).
+    # The knowledge graph holds entities with their claims and links (see
+    # docs/reference/knowledge.md).
     knowledge: Hot[KnowledgeSection] = KnowledgeSection()
-    # An optional language model extracts facts and writes summaries (see docs/knowledge.md).
+    # An optional language model extracts facts and writes summaries (see
+    # docs/reference/language-model.md).
     language_model: Hot[LanguageModelSection] = LanguageModelSection()
     # The pipeline compares new memories with earlier ones, to find those that they replace.
     pipeline: Hot[PipelineSection] = PipelineSection()
-    # A mesh recall sends its query to other members of the project (see docs/security.md).
+    # A mesh recall sends its query to other members of the project (see
+    # docs/explanations/security.md).
     ask: Hot[AskSection] = AskSection()
     # Retention deletes rows whose time to live has ended. A duration or `batch_limit` that is out
     # of range is clamped, with a warning, except in `conversation_ttl` and `rules`.

@@ -99,7 +99,7 @@ class RetentionSection(Section):
     conversation_ttl: Annotated[_PolicyTtl | None, BeforeValidator(_none_if_off)] = None
     # Each rule has a `ttl` (at least 1h) for the memories that it selects by `agent`, `project`,
     # `type`, `tags`, `source_type`, `source_id` or `pinned`. The first matching rule decides (see
-    # docs/retention.md).
+    # docs/reference/retention.md).
     rules: Annotated[tuple[RetentionRule, ...], BeforeValidator(_rule_list)] = ()
     # Retention runs its rules and its quick steps at this interval (60s to 7d).
     interval: _Interval = HOUR_MS

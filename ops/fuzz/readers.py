@@ -32,7 +32,10 @@ def seeds() -> Iterator[bytes]:
     """A sample of every format, and the beginnings of the project's own pages."""
     for number, name in enumerate(NAMES):
         yield bytes([number]) + sample(name, _TEXTS)
-    pages = {"notes.md": _ROOT.glob("docs/*.md"), "page.html": _ROOT.glob("node/web/*.html")}
+    pages = {
+        "notes.md": _ROOT.glob("docs/guides/*/*.md"),
+        "page.html": _ROOT.glob("node/web/*.html"),
+    }
     for name, files in pages.items():
         for file in sorted(files):
             yield bytes([NAMES.index(name)]) + file.read_bytes()[:2_000]

@@ -275,7 +275,7 @@ def show_next_steps(mesh: MeshRun, *, is_running: bool) -> None:
             "What to try next:",
             "  ops/dev mesh --keep   leaves these nodes running, with commands to try",
             "  ops/dev mesh --full   checks 3,300 texts, and kills nodes while they write",
-            "  README.md             gives a chat a memory in a few lines of Python",
-            "  docs/mesh.md          connects nodes on your own machines",
+            "  README.md             builds a team of agents in a few lines of Python",
+            "  docs/README.md        has a guide for each task, such as connecting your machines",
         ]
     mesh.console.print("", *lines, sep="\n", markup=False, highlight=False, soft_wrap=True)

@@ -1,4 +1,4 @@
-"""Generates docs/reference/ and ops/agent.example.yaml from the code."""
+"""Generates the lists of names in docs/reference/, and ops/agent.example.yaml from the code."""
 
 from __future__ import annotations
 
@@ -199,7 +199,7 @@ def _python_api() -> str:
     return "\n".join(
         [
             "# Python API\n\nThe names that `import mnemesh` provides. "
-            "[The guide](../python.md) has examples.\n",
+            "[The guide](../guides/developers/connect.md) has examples.\n",
             "## Opening a client\n",
             *(_entry(*each) for each in starts.items()),
             "## Methods\n\nAll clients have these methods. `BlockingClient` returns the result; "
@@ -311,7 +311,7 @@ def _operations() -> str:
         rows.append((f"`{name}`", ", ".join(parts), _first_line(change)))
     return (
         "# Ontology operations\n\nThe operations that change the [knowledge graph]"
-        "(../knowledge.md), with the fields of their\n`payload`. `*` marks a required field.\n\n"
+        "(knowledge.md), with the fields of their\n`payload`. `*` marks a required field.\n\n"
         + _table(("operation", "payload", "what it does"), rows)
     )
 

@@ -1,4 +1,4 @@
-"""Types the commands of the chapter for officers in docs/erasure-commands.md."""
+"""Types the commands of the chapter for officers in docs/guides/officers/commands.md."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from node.cli.main import cli
 from ops.mesh.mesh_run import NotInTime, wait_until
 from ops.mesh.nodes import ROOT, Node
 
-TITLE: Final = "## From a request to closed evidence"
 WAIT_S: Final = 120.0
 PENDING: Final = ("mnemesh erase selection", "mnemesh erase agent", "mnemesh erase project")
 """These end with 2, since bytes in files are left."""
@@ -24,8 +23,7 @@ PENDING: Final = ("mnemesh erase selection", "mnemesh erase agent", "mnemesh era
 
 def chapter() -> list[list[str]]:
     """The blocks of commands in the chapter; the date of its request is yesterday."""
-    text = (ROOT / "docs" / "erasure-commands.md").read_text("utf-8")
-    text = re.split(r"\n##+ ", text.partition(TITLE)[2])[0]
+    text = (ROOT / "docs/guides/officers/commands.md").read_text("utf-8")
     yesterday = f"{datetime.now(UTC) - timedelta(days=1):%Y-%m-%d}"
     found = re.findall(r"^```bash\n(.*?)^```", text.replace("2026-11-30", yesterday), re.M | re.S)
     return [[line.strip() for line in block.splitlines()] for block in found]

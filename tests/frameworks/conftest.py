@@ -43,7 +43,7 @@ os.environ |= {
 for name in [name for name in os.environ if name.endswith("_API_KEY")]:
     del os.environ[name]
 
-PAGE = Path(__file__).parents[2] / "docs" / "frameworks.md"
+GUIDES = Path(__file__).parents[2] / "docs/guides/developers"
 WAIT_S = 120
 
 
@@ -253,11 +253,11 @@ def visitors(team, folder):
 
 @pytest.fixture
 def run_example(folder, monkeypatch, capsys):
-    """Runs the examples under a heading of the page, with a `model`, and checks what they print."""
+    """Runs the examples of a guide, with a `model`, and checks what they print."""
 
-    def run(heading, model=None):
-        section = PAGE.read_text("utf-8").split(f"\n## {heading}\n")[1].split("\n## ")[0]
-        examples = re.findall(r"(?ms)^```python\n(.*?)^```$", section)
+    def run(guide, model=None):
+        text = (GUIDES / f"{guide}.md").read_text("utf-8")
+        examples = re.findall(r"(?ms)^```python\n(.*?)^```$", text)
         assert examples
         monkeypatch.chdir(folder)
         for example in examples:

@@ -152,5 +152,5 @@ def test_a_streamed_answer_to_a_message_without_text_is_stored(team):
 
 def test_the_example_of_the_manual_runs(run_example):
     model = Scripted()
-    run_example("Microsoft Agent Framework", model)
+    run_example("agent-framework", model)
     assert FINDING in model.prompt

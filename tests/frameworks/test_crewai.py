@@ -253,5 +253,5 @@ def test_an_async_client_is_refused(team):
 
 
 def test_the_example_of_the_manual_runs(run_example):
-    run_example("CrewAI", Scripted(model="Noted"))
+    run_example("crewai", Scripted(model="Noted"))
     assert FINDING in prompts[0]

@@ -213,5 +213,5 @@ def test_an_entry_comes_back_with_its_author_time_and_metadata(team):
 
 def test_the_example_of_the_manual_runs(run_example):
     model = Scripted(model="Noted")
-    run_example("Google ADK", model)
+    run_example("google-adk", model)
     assert FINDING in model.prompt

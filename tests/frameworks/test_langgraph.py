@@ -74,6 +74,6 @@ def test_a_users_data_is_shared_on_request_and_erased_on_every_node(team):
     assert "walnuts" not in prompt_for("What am I allergic to?", planner)
 
 
-@pytest.mark.parametrize("heading", ["LangGraph", "LangChain"])
-def test_the_example_of_the_manual_runs(run_example, heading):
-    run_example(heading)
+@pytest.mark.parametrize("guide", ["langgraph", "langchain"])
+def test_the_example_of_the_manual_runs(run_example, guide):
+    run_example(guide)

@@ -98,7 +98,7 @@ def test_the_client_and_its_extras_work_at_their_lower_bounds(
 def test_the_documented_installation_explains_what_needs_the_server(
     clone: Path, tmp_path: Path
 ) -> None:
-    command = blocks(clone / "docs/running.md", "Only the client")[0]
+    command = blocks(clone / "docs/guides/developers/install.md", "Only the client")[0]
     install(command.replace("/path/to/clone", str(clone)), tmp_path)
     opening = "import mnemesh; mnemesh.open('memory')"
     for folder in (tmp_path, clone):

@@ -22,10 +22,12 @@ from tests.support.installing import NEW_ENVIRONMENT, UV, blocks, clone_into, ne
 
 __all__ = ["chat"]
 
+CHAT_GUIDE = "docs/guides/developers/chat.md"
+
 
 def assert_examples_run(clone: Path, venv: Path, folder: Path) -> None:
-    for heading in ("A team of agents", "A chat that remembers"):
-        program = blocks(clone / "README.md", heading)[0]
+    for page, heading in (("README.md", "A team of agents"), (CHAT_GUIDE, "Give a chat a memory")):
+        program = blocks(clone / page, heading)[0]
         (folder / "example.py").write_text(program, "utf-8")
         printed = shell(f". {venv}/bin/activate\npython example.py", folder)
         promised = re.findall(r"# → (.*)", program)
@@ -55,8 +57,8 @@ def test_the_readme_team_and_chat_run(clone: Path, venv: Path, tmp_path: Path, p
 def test_the_readme_web_chat_runs(
     clone: Path, venv: Path, tmp_path: Path, chat: ChatServer, place: str
 ) -> None:
-    readme = (clone / "README.md").read_text("utf-8")
-    in_clone, of_copy = re.findall(r"`(python -m \S*web_chat) URL MODEL`", readme)
+    guide = (clone / CHAT_GUIDE).read_text("utf-8")
+    in_clone, of_copy = re.findall(r"`(python -m \S*web_chat) URL MODEL`", guide)
     shutil.copytree(clone / "ops/examples/web_chat", tmp_path / "web_chat")
     command, folder = (in_clone, clone) if place == "inside" else (of_copy, tmp_path)
     port = free_port()
@@ -97,7 +99,9 @@ def test_the_package_installs_from_a_git_url(clone: Path, tmp_path: Path) -> Non
 
 
 def test_wheels_install_without_a_compiler(clone: Path, tmp_path: Path) -> None:
-    build, install, *_ = blocks(clone / "docs/running.md", "Installing without a compiler")
+    build, install, *_ = blocks(
+        clone / "docs/guides/operators/offline-install.md", "Install without a compiler"
+    )
     shell(f"python3 -m venv builder\n. builder/bin/activate\n{build}", clone)
     shutil.move(clone / "wheels", tmp_path)
     shell(f"export CC=false CXX=false\n{install}", tmp_path)
@@ -111,7 +115,7 @@ def beside_crewai(clone: Path, tmp_path_factory: pytest.TempPathFactory) -> Path
     """The folder of an application whose environment got CrewAI first, and then mnemesh."""
     folder = tmp_path_factory.mktemp("application")
     shell(f"{NEW_ENVIRONMENT}{UV} pip install crewai 'mcp<2'\npip freeze > before.txt", folder)
-    command = blocks(clone / "docs/running.md", "In an existing environment")[0]
+    command = blocks(clone / "docs/guides/developers/install.md", "In an existing environment")[0]
     shell(f". venv/bin/activate\n{command.replace('/path/to/clone', str(clone))}", folder)
     return folder
 

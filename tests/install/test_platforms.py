@@ -37,7 +37,7 @@ def test_all_other_pinned_packages_have_wheels(platform: str, python: str, tmp_p
 
 
 def test_the_command_for_intel_macs_chooses_versions_with_wheels(tmp_path: Path) -> None:
-    command = blocks(ROOT / "docs/running.md", "Intel Macs")[0]
+    command = blocks(ROOT / "docs/reference/platforms.md", "Intel Macs")[0]
     options = command.removeprefix("pip install").removesuffix(".\n")
     declared = project_of("mnemesh")["dependencies"]
     wanted = [each for each in declared if not each.startswith(COMPILED)]

@@ -12,11 +12,11 @@ from ops.network.hosts import Host
 
 
 def section(page: str, heading: str) -> str:
-    text = (ROOT / "docs" / page).read_text(encoding="utf-8")
+    text = (ROOT / "docs/guides" / page).read_text(encoding="utf-8")
     return text.split(f"\n## {heading}\n")[1].split("\n## ")[0]
 
 
-def guide(heading: str, page: str = "mesh.md") -> list[tuple[str, str]]:
+def guide(heading: str, page: str) -> list[tuple[str, str]]:
     """The commands of a section that name their host, with that name."""
     return re.findall(r"^mnemesh (.*?) +# on (\S+)$", section(page, heading), re.M)
 

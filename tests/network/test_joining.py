@@ -21,8 +21,7 @@ def test_the_guide_connects_laptops_behind_nat_and_survives_losing_one(network: 
     server = network.server("server")
     ann, bob = network.laptop("ann-laptop"), network.laptop("bob-laptop")
     hosts = {each.name: each for each in (server, ann, bob)}
-    joining = [step for step in guide("Set up", "team.md") if not step[0].startswith("hooks")]
-    printed = follow(joining + guide("Several machines"), hosts)
+    printed = follow(guide("Several machines", "operators/mesh.md"), hosts)
     assert SALMON in printed["watch"]
     assert re.search(r"ann-laptop.*alive.*via ", printed["members"], re.S)
     assert "only this node holds" not in server.run("status", check=False).stdout
@@ -38,7 +37,7 @@ def test_the_guide_connects_laptops_behind_nat_and_survives_losing_one(network: 
     ann.down()
     asked = server.run("project", "revoke", "team", "ann-laptop", check=False)
     assert "nothing was done" in asked.stderr
-    follow(guide("When a node is lost"), hosts)
+    follow(guide("When a node is lost", "operators/lost-node.md"), hosts)
     until(lambda: len(bob.api.get("/api/members")["members"]) == 1, "the revocation")
     assert texts(bob) == {SALMON, TAX}
     ann.up()

@@ -11,7 +11,7 @@ from tests.network.assistant import Assistant
 from tests.network.guides import follow, guide, section
 from tests.network.team import texts
 
-PAGE = "team.md"
+PAGE = "developers/assistant-team.md"
 WRONG = "The staging database listens on port 5432"
 RIGHT = "The staging database listens on port 6543"
 RULE = "Never push directly to main"
@@ -96,7 +96,12 @@ def test_assistants_behind_nat_share_correct_and_forget(network: Network) -> Non
     lost = laptops[0].member(server)["name"]
     server.down()
     hosts = {each.name: each for each in (*laptops, network.server("new-server"))}
-    follow(guide("When the server is lost"), hosts, LOST=lost, HOST=hosts["new-server"].ip)
+    follow(
+        guide("When the server is lost", "operators/lost-node.md"),
+        hosts,
+        LOST=lost,
+        HOST=hosts["new-server"].ip,
+    )
     await_links(*hosts.values())
     laptops[1].run("remember", RIGHT, "--replaces", wrong)
     until(lambda: RIGHT in texts(laptops[0]), "the laptops share again")

@@ -11,8 +11,11 @@ import click
 from node.cli.main import cli
 from node.config.load import Config
 from node.config.reload import flatten
-from ops.tooling.reference import metrics
+from ops.tooling.reference import NOTICE, ROOT, metrics
 
+GENERATED = [x for x in ROOT.glob("docs/**/*.md") if x.read_text("utf-8").startswith(NOTICE)]
+MANUAL = [page for page in ROOT.glob("docs/**/*.md") if page not in GENERATED]
+"""The pages of the manual that are not generated."""
 CALL = re.compile(r"(?:^|[\s`(/])mnemesh(?= [a-z])(?P<rest>[^`\n|;&#)]*)", re.M)
 KEY = re.compile(r"`([a-z0-9_]+(?:\.[a-z0-9_]+)+)`")
 FILES = {"agent.yaml", "database.dump", "log.jsonl"}

@@ -1,4 +1,7 @@
-"""What the first release had and later ones deliberately do not; `docs/upgrade.md` says why."""
+"""What the first release had and later ones deliberately do not.
+
+`docs/reference/versions.md` says why.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/protocol.md names every message, field and limit as the code has them."""
+"""docs/reference/protocol.md names every message, field and limit as the code has them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from msgspec import inspect
 from gossip.drivers.links.channel import ChannelLimits
 from gossip.wire.messages import AclMember, Branch, Hop, Message, Presence, WalkCopy, WireHit
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "protocol.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/reference/protocol.md"
 
 
 def shape(kind: inspect.Type) -> str:

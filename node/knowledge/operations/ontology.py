@@ -69,7 +69,7 @@ class SourceInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class ChangeItem(SourceInput):
-    """An ontology operation; `payload` has its fields, see `docs/knowledge.md`."""
+    """An ontology operation; `payload` has its fields, see `docs/reference/ontology.md`."""
 
     operation: Annotated[str, Field(max_length=64)]
     payload: dict[str, Any]

@@ -18,7 +18,7 @@ from tests.support.onnx_models import write_encoder
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 ARRIVAL_S = 60
-GUIDE = Path(__file__).parents[3] / "docs" / "agents.md"
+GUIDE = Path(__file__).parents[3] / "docs/guides/developers/two-machines.md"
 
 
 @pytest.fixture

@@ -27,18 +27,25 @@ from typing import Final, NamedTuple
 import pytest
 
 from ops.mesh.nodes import await_exit, free_port
+from tests.support.documents import MANUAL
 from tests.support.warm_program import shell_command
 
 pytestmark = pytest.mark.e2e
 
 ROOT: Final = Path(__file__).parents[3]
-PAGES: Final = [ROOT / "README.md"] + [
-    ROOT / "docs" / f"{name}.md"
-    for name in (
-        "tutorial", "python", "recall", "users", "sessions", "http", "mcp", "a2a", "importing",
-        "security", "web", "knowledge", "mesh", "watching", "backup", "agents",
-    )
-]  # fmt: skip
+FIRST: Final = [ROOT / "README.md", ROOT / "docs/tutorial.md"]
+LAST: Final = ROOT / "docs/guides/operators/backup.md"  # it stops the tutorial's node
+FRAMEWORKS: Final = [
+    "agent-framework",
+    "crewai",
+    "google-adk",
+    "langchain",
+    "langgraph",
+    "openai-agents",
+]
+"""The guides that tests/frameworks runs."""
+OTHERS: Final = {page for page in MANUAL if page.stem not in FRAMEWORKS}
+PAGES: Final = [*FIRST, *sorted(OTHERS - {*FIRST, LAST}), LAST]
 BLOCK_S: Final = 90.0
 END: Final = "<end of the block>"
 SETUP: Final = """\
@@ -152,7 +159,7 @@ def test_the_readme_starts_a_mesh_reloads_a_ttl_and_invites_an_officer(home: Pat
 
 
 def paste_and_check(home: Path, examples: list[Example]) -> None:
-    ports = {port: str(free_port()) for port in ("3850", "3950", "3951")}
+    ports = {port: str(free_port()) for port in ("3850", "3950", "3951", "3952")}
     with closing(Terminal(home)) as terminal:
         for block, output in examples:
             text = block.replace("mnemesh init\n", "mnemesh init --port 3850\n")
@@ -171,8 +178,3 @@ def test_an_excerpt_may_differ_only_in_numbers_paths_and_omissions() -> None:
     assert is_excerpt("workspace /home/you\n…\nstored 3 records\n", shown)
     assert not is_excerpt("stored 12 rows\n", shown)
     assert not is_excerpt("name second\nworkspace /tmp/a\n", shown)
-
-
-def test_every_page_with_examples_is_run() -> None:
-    run = {*PAGES, ROOT / "docs" / "frameworks.md"}  # tests/frameworks runs that page
-    assert {page for page in (ROOT / "docs").glob("*.md") if blocks(page)} <= run

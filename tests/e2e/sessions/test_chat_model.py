@@ -1,7 +1,7 @@
 """A model of a chat application, against a real node.
 
 After every step, no removed text is served unless the person has said it anew, and every other
-acknowledged message is there once. The model avoids only the calls that docs/sessions.md lists as
+acknowledged message is there once. The model avoids only the calls that the manual lists as
 ambiguous.
 """
 

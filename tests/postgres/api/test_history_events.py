@@ -14,7 +14,7 @@ __all__ = ["edge"]
 
 pytestmark = pytest.mark.postgres
 
-PAGE = Path(__file__).parents[3] / "docs" / "http.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/http.md"
 
 
 async def test_the_life_of_a_memory_has_the_events_of_the_manual(edge: Edge) -> None:

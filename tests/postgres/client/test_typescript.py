@@ -17,7 +17,7 @@ __all__ = ["edge", "served"]
 
 pytestmark = pytest.mark.postgres
 
-PAGE = ROOT / "docs" / "typescript.md"
+PAGE = ROOT / "docs/guides/developers/typescript.md"
 
 
 @pytest.fixture
@@ -28,7 +28,7 @@ def npm(optional_program) -> str:
 async def test_the_installed_package_runs_the_manual_and_its_tests(
     served: Edge, tmp_path: Path, npm: str
 ) -> None:
-    text = PAGE.read_text("utf-8")
+    text = PAGE.read_text("utf-8") + (ROOT / "docs/reference/typescript.md").read_text("utf-8")
     examples = re.findall(r"^```ts\n(.*?)^```$", text, re.M | re.S)
     assert any("eraseUser" in example for example in examples)
     sources = {f"example{number}.mts": example for number, example in enumerate(examples)}

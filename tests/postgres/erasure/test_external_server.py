@@ -1,4 +1,4 @@
-"""Erasures on a server of the operator, with the two roles of docs/running.md."""
+"""Erasures on a server of the operator, with the two roles of the manual."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ LIMIT = 120
 @pytest.fixture(scope="module")
 def server(session_asyncio_thread: AsyncioThread) -> Iterator[PostgresServer]:
     """A migrated server after the statements of the page."""
-    page = (ROOT / "docs" / "running.md").read_text("utf-8")
+    page = (ROOT / "docs/guides/operators/protect-ledger.md").read_text("utf-8")
     with readable_folder() as folder:
         made = make_server(folder / "pg")
         trio.run(migrate, session_asyncio_thread, made.dsn)

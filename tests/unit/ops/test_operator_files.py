@@ -156,7 +156,7 @@ def test_the_image_is_built_from_files_that_suffice(tmp_path: Path) -> None:
 
 def test_the_manual_has_the_images_arguments_and_extras_that_exist() -> None:
     defaults = dict(re.findall(r"^ARG (\w+)=(.+)", (OPS / "Dockerfile").read_text("utf-8"), re.M))
-    page = (ROOT / "docs" / "running.md").read_text("utf-8")
+    page = (ROOT / "docs/reference/platforms.md").read_text("utf-8")
     assert dict(re.findall(r"^\| `([A-Z_]+)` \| `(\w+)` \|", page, re.M)) == defaults
     (row,) = re.findall(r"^\| `EXTRAS` (.*)", page, re.M)
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]

@@ -7,16 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import code_of, unknown_commands, unknown_keys
+from tests.support.documents import GENERATED, MANUAL, code_of, unknown_commands, unknown_keys
 
 ROOT = Path(__file__).parents[3]
 WRITTEN = [
     *ROOT.glob("*.md"),
     *ROOT.glob(".github/*.md"),
-    *ROOT.glob("docs/*.md"),
+    *MANUAL,
+    *ROOT.glob("ops/*.md"),
     *ROOT.glob("ops/runbooks/*.md"),
 ]
-GENERATED = [*ROOT.glob("docs/reference/*.md")]
 
 
 def name_of(page: Path) -> str:
@@ -52,9 +52,17 @@ def test_commands_and_settings_exist(page: Path) -> None:
     assert unknown_keys(text) == set()
 
 
+def test_the_index_lists_every_page() -> None:
+    index = ROOT / "docs/README.md"
+    listed = {index.parent / link for link in re.findall(r"\]\(([^)#]+)\)", prose(index))}
+    assert {*MANUAL, *GENERATED} - listed == {index}
+
+
 def test_pages_that_the_product_names_exist() -> None:
-    files = [*ROOT.glob("ops/*.yaml")]
-    for package in ("mnemesh", "node", "gossip", "erasure", "storage"):
+    files = [*ROOT.glob("node/web/**/*.js"), ROOT / "ops/typescript/README.md"]
+    for folder in ("ops", "ops/grafana", "ops/ha", "ops/prometheus", "ops/systemd"):
+        files += filter(Path.is_file, (ROOT / folder).iterdir())
+    for package in ("mnemesh", "node", "gossip", "erasure", "storage", "ops"):
         files += (ROOT / package).rglob("*.py")
     text = "".join(file.read_text("utf-8") for file in files)
     named = set(re.findall(r"\b(?:docs|ops)/[\w/-]+\.md(?:#[\w-]+)?", text))

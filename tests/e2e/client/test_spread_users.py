@@ -1,0 +1,260 @@
+"""The guide to spreading users, on three nodes whose databases are on one server."""
+
+import asyncio
+import itertools
+import re
+import textwrap
+from contextlib import AsyncExitStack, asynccontextmanager
+from types import SimpleNamespace
+
+import asyncpg
+import pytest
+import yaml
+
+from mnemesh import AsyncClient, BlockingClient, NodeUnavailable
+from ops.examples import shards as example
+from ops.examples.shards import CannotMove, Shards, choose
+from ops.mesh.mesh_run import wait_until
+from ops.mesh.nodes import ROOT, Node, free_port
+from tests.support.cluster import make_server, readable_folder
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+WAIT_S = 90
+GENERAL = "Returns are free for 30 days"
+
+
+def code(language):
+    text = (ROOT / "docs/guides/operators/spread-users.md").read_text("utf-8")
+    return "\n".join(map(textwrap.dedent, re.findall(rf"(?ms)```{language}\n(.*?)^ *```", text)))
+
+
+def create_node(server, folder, name):
+    server.sql(*code("sql").replace("mnemesh_b", f"mnemesh_{name}").splitlines())
+    node = Node(name, folder / name, folder / f"{name}.log", 0, {})
+    assert node.command("init", "--port", "0").returncode == 0
+    node.config = yaml.safe_load((node.workspace / "agent.yaml").read_text("utf-8"))
+    node.config["gossip"]["listen"] = f"127.0.0.1:{free_port()}"
+    node.config |= yaml.safe_load(code("yaml"))
+    node.config["agent_port"] = {"listen": f"127.0.0.1:{free_port()}"}
+    dsn = f"postgresql://mnemesh_{name}@{server.address}/mnemesh_{name}"
+    node.write_config({"database": {"dsn": dsn}})
+    return node
+
+
+@pytest.fixture(scope="module")
+def server():
+    with readable_folder() as folder:
+        yield make_server(folder / "pg")
+
+
+@pytest.fixture(scope="module")
+def nodes(server, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("spread")
+    made = {name: create_node(server, folder, name) for name in "abc"}
+    try:
+        for node in made.values():
+            node.start()
+        with BlockingClient(made["a"].workspace) as first:
+            shop = first.project("shop")
+            shop.agent("support").remember(GENERAL)
+            for name in "bc":
+                with BlockingClient(made[name].workspace) as other:
+                    other.join(shop.invite(), name=name).agent("support")
+                assert made["a"].command("project", "holder", "add", "shop", name).returncode == 0
+        yield made
+    finally:
+        for node in made.values():
+            node.kill()
+
+
+@pytest.fixture
+def guide():
+    """The functions of the guide, with a model that knows only the general memory."""
+
+    async def model(context, prompt):
+        return GENERAL if GENERAL in context else "I do not know"
+
+    names = {"model": model}
+    exec(code("py").replace("from shards", "from ops.examples.shards"), names)
+    return SimpleNamespace(**names)
+
+
+@asynccontextmanager
+async def application(server, nodes):
+    """Another process of the service, which reaches the nodes over TLS and with tokens."""
+    async with AsyncExitStack() as stack:
+        pool = await stack.enter_async_context(asyncpg.create_pool(server.dsn, min_size=1))
+        await pool.execute(example.TABLE)
+        agents = {}
+        for name, node in nodes.items():
+            client = AsyncClient(
+                f"tls:{node.config['agent_port']['listen']}",
+                token=node.command("token", "create", "--role", "admin", "--all").stdout.strip(),
+                fingerprint=node.api.get("/api/node")["fingerprint"],
+                agent="support",
+                connect_timeout_s=5,
+            )
+            agents[name] = await stack.enter_async_context(client)
+        yield SimpleNamespace(shards=Shards(pool, agents, "ab"), agents=agents, pool=pool)
+
+
+def user_on(node, prefix):
+    ids = (f"{prefix}-{number}" for number in itertools.count())
+    return next(each for each in ids if choose(each, "ab") == node)
+
+
+def stored(server, user_id):
+    """The user's texts in each database that has any."""
+    query = f"SELECT content FROM memories WHERE user_id = '{user_id}' ORDER BY position"
+    texts = {name: server.sql(query, database=f"mnemesh_{name}") for name in "abc"}
+    return {name: found for name, found in texts.items() if found}
+
+
+def test_users_move_while_they_chat_and_lose_no_turn(server, nodes, guide):
+    said = {f"user-{number}": [] for number in range(24)}
+    assert sum(choose(each, "abc") == "c" for each in said) > 5  # more than a token's usual limit
+
+    async def talk(shards, user_id):
+        prompt = f"Where is my parcel {len(said[user_id])}?"
+        said[user_id] += [prompt, await guide.chat(shards, user_id, "chat", prompt)]
+
+    async def keep_talking(shards, user_id, moves):
+        while not moves.done():
+            await talk(shards, user_id)
+        await talk(shards, user_id)
+
+    async def main():
+        addresses = {name: node.workspace for name, node in nodes.items()}
+        async with application(server, nodes) as mover, asyncpg.create_pool(server.dsn) as pool:
+            shards = await guide.connect(pool, addresses)
+            await asyncio.gather(*(talk(shards, each) for each in said))
+            moves = asyncio.create_task(guide.rebalance(mover.shards, said))
+            await asyncio.gather(moves, *(keep_talking(shards, each, moves) for each in said))
+            await shards.move("newcomer", "c")
+            assert await guide.chat(shards, "newcomer", "chat", "Are returns free?") == GENERAL
+
+    asyncio.run(main())
+    for user_id, texts in said.items():
+        assert stored(server, user_id) == {choose(user_id, "abc"): texts}
+
+
+def test_a_large_history_moves_there_and_back_with_its_edits_and_items(server, nodes):
+    user_id = user_on("a", "regular")
+    turns = [{"role": "user", "content": f"Order {n}: " + "größer " * 600} for n in range(600)]
+
+    async def everything(user):
+        lines = await user.api.export_memories()
+        sessions = (await user.api.list_sessions()).sessions
+        return (
+            [(x.content, x.created_at, x.expires_at, x.position, x.superseded_at) for x in lines],
+            [(x.session, x.summary, x.turn_count, x.ended_at) for x in sessions],
+            (await user.get_item(("cart",), "open")).value,
+        )
+
+    async def main():
+        async with application(server, nodes) as app:
+            async with app.shards.user(user_id) as user:
+                old = await user.remember("Lives in Oslo")
+                for start in range(0, len(turns), 200):
+                    await user.append_turns("long", turns[start : start + 200], only_new=True)
+                await user.end_session("long", summary="Many orders")
+                await user.remember("Lives in Rome", replaces=old, ttl_s=86_400)
+                await user.put_item(("cart",), "open", {"boots": 2})
+                before = await everything(user)
+            for target in "ca":
+                await app.shards.move(user_id, target)
+                assert stored(server, user_id).keys() == {target}
+                async with app.shards.user(user_id) as user:
+                    assert await everything(user) == before
+
+    asyncio.run(main())
+
+
+def test_the_next_call_finishes_a_move_whose_node_was_killed(server, nodes):
+    user_id = user_on("a", "interrupted")
+    texts = [f"Order {number}" for number in range(3_000)]
+
+    def kill_during_import():
+        wait_until(lambda: "c" in stored(server, user_id), WAIT_S, "the first copies")
+        nodes["c"].kill()
+
+    async def main():
+        async with application(server, nodes) as app:
+            async with app.shards.user(user_id) as user:
+                await user.append_turns("chat", [{"role": "user", "content": x} for x in texts])
+            move = asyncio.create_task(app.shards.move(user_id, "c"))
+            await asyncio.to_thread(kill_during_import)
+            with pytest.raises(NodeUnavailable):
+                await move
+            assert stored(server, user_id)["a"] == texts
+            await asyncio.to_thread(nodes["c"].start)
+            async with app.shards.user(user_id) as user:
+                assert (await user.api.get_session("chat")).next_position == len(texts)
+
+    asyncio.run(main())
+    assert stored(server, user_id) == {"c": texts}
+
+
+def test_a_held_or_restricted_user_stays(server, nodes):
+    held, restricted = user_on("b", "held"), user_on("b", "restricted")
+
+    async def main():
+        async with application(server, nodes) as app:
+            home = app.agents["b"]
+            for user_id in (held, restricted):
+                await home.remember("Disputes a bill", user_id=user_id)
+            await home.api.hold_user(user_id=held, ground="gdpr-17-3-e", project="shop")
+            await home.api.restrict_user(restricted, project="shop")
+            for user_id in (held, restricted):
+                with pytest.raises(CannotMove):
+                    await app.shards.move(user_id, "c")
+                assert stored(server, user_id) == {"b": ["Disputes a bill"]}
+
+    asyncio.run(main())
+
+
+def test_a_node_that_is_down_stops_only_its_users_and_erases_later(server, nodes, guide):
+    waiting, served = user_on("a", "waiting"), user_on("b", "served")
+
+    async def main():
+        async with application(server, nodes) as app:
+            shop = await app.agents["b"].project("shop")
+            await guide.chat(app.shards, waiting, "chat", "Are returns free?")
+            nodes["a"].kill()
+            with pytest.raises(NodeUnavailable):
+                await guide.chat(app.shards, waiting, "chat", "Are returns free?")
+            with pytest.raises(NodeUnavailable):
+                await app.shards.move(served, "a")
+            assert await guide.chat(app.shards, served, "chat", "Are returns free?") == GENERAL
+            assert not (await app.shards.erase(waiting, shop)).complete
+            await asyncio.to_thread(nodes["a"].start)
+
+    asyncio.run(main())
+    wait_until(lambda: not stored(server, waiting), WAIT_S, "the erasure")
+    assert stored(server, served).keys() == {"b"}
+
+
+def test_an_erasure_reaches_a_user_who_moved_before_its_notice_came(server, nodes, guide):
+    user_id = user_on("b", "leaving")
+
+    async def main():
+        async with application(server, nodes) as app:
+            shop = await app.agents["a"].project("shop")
+            await guide.chat(app.shards, user_id, "chat", "Are returns free?")
+            for name in "bc":
+                nodes[name].stop()
+            erasure = await shop.erase_user(user_id, wait=False)
+            nodes["a"].stop()
+            for name in "bc":
+                nodes[name].start()
+            await app.shards.move(user_id, "c")
+            assert stored(server, user_id).keys() == {"c"}
+            nodes["a"].start()
+            path = f"/api/erasures/{erasure.erasure_id}"
+            wait_until(lambda: nodes["a"].api.get(path)["complete"], WAIT_S, "the erasure")
+            assert stored(server, user_id) == {}
+            assert (await app.shards.erase(user_id, shop)).complete
+            assert await app.pool.fetch(example.READ_HOME, user_id) == []
+
+    asyncio.run(main())

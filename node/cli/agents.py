@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from mnemesh.versions import is_older
-from node.cli.calls import Answer, argument, calls
+from node.cli.calls import Answer, argument, calls, calls_long
 from node.cli.command_group import EXISTING_FILE, CommandGroup, Failure, json_option
 from node.cli.members import member_id
 from node.cli.node_api import Api, Node, read_json, with_node
@@ -248,10 +248,8 @@ def agent_adopt(
 
 
 @agent.command("retire")
-@click.argument("name")
-@json_option
-@with_node
-def agent_retire(node: Node, name: str, as_json: bool) -> None:
+@calls_long(Api.retire_agent, agent_id=argument("name"))
+def agent_retire(answer: Answer) -> None:
     """End an agent: keep the memories that it has shared, and permanently delete its others.
 
     The others include its users' private conversations. Colleagues still read and correct the
@@ -261,15 +259,12 @@ def agent_retire(node: Node, name: str, as_json: bool) -> None:
     Example:
       mnemesh agent retire bob
     """
-    answer = node.call_long(Api.retire_agent, agent_id=name)
-    print_json(answer) if as_json else print_pairs(answer.items())
+    print_pairs(answer.items())
 
 
 @agent.command("remove")
-@click.argument("name")
-@json_option
-@with_node
-def agent_remove(node: Node, name: str, as_json: bool) -> None:
+@calls_long(Api.remove_agent, name=argument("name"))
+def agent_remove(answer: Answer) -> None:
     """Remove an agent and archive its memories, so that no agent can read them.
 
     Copies on other nodes are deleted, and what the agent had corrected is valid again. `mnemesh
@@ -280,7 +275,7 @@ def agent_remove(node: Node, name: str, as_json: bool) -> None:
     Example:
       mnemesh agent remove bob
     """
-    _print_removed(node.call_long(Api.remove_agent, name), as_json)
+    _print_removed(answer)
 
 
 @agent.command("purge")
@@ -297,7 +292,8 @@ def agent_purge(node: Node, name: str, force: bool, as_json: bool) -> None:
     """
     if not force:
         raise Failure("--force is required: the memories cannot be recovered")
-    _print_removed(node.call_long(Api.remove_agent, name, purge=True), as_json)
+    answer = node.call_long(Api.remove_agent, name, purge=True)
+    print_json(answer) if as_json else _print_removed(answer)
 
 
 def _read_agent(file: Path, opened: IO[str]) -> dict[str, Any]:
@@ -358,12 +354,9 @@ def _batches(file: Path, lines: Iterable[str]) -> Iterator[list[Any]]:
         yield batch
 
 
-def _print_removed(answer: dict[str, Any], as_json: bool) -> None:
-    if as_json:
-        print_json(answer)
-    else:
-        counts = f"{answer['archived']} archived, {answer['forgotten']} forgotten"
-        click.echo(safe(f"removed  {answer['removed']}  {answer['id']}  ({counts})"))
+def _print_removed(answer: Answer) -> None:
+    counts = f"{answer['archived']} archived, {answer['forgotten']} forgotten"
+    click.echo(safe(f"removed  {answer['removed']}  {answer['id']}  ({counts})"))
 
 
 COMMANDS = (agent,)

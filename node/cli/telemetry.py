@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import click
 
-from node.cli.command_group import CommandGroup, agent_option, json_option
+from node.cli.calls import Answer, calls, flag, option, value_of
+from node.cli.command_group import CommandGroup, agent_option, combined, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, table
 from node.cli.user_options import all_users_option
@@ -81,19 +82,20 @@ def errors(node: Node, as_json: bool) -> None:
 
 
 @telemetry.command("recalls")
-@click.option("--no-hits", is_flag=True, help="Only queries with no results.")
-@click.option(
-    "--limit",
-    type=click.IntRange(1, 500),
-    default=50,
-    show_default=True,
-    help="Maximum number of results.",
+@calls(
+    Api.recall_log,
+    no_hits=flag("--no-hits", help="Only queries with no results."),
+    limit=option(
+        "--limit",
+        type=click.IntRange(1, 500),
+        default=50,
+        show_default=True,
+        help="Maximum number of results.",
+    ),
+    # Like --user, --all-users is added to the request along with the agent.
+    agent_id=value_of("agent", combined(agent_option, all_users_option)),
 )
-@agent_option
-@all_users_option
-@json_option
-@with_node
-def recalls(node: Node, no_hits: bool, limit: int, agent: str | None, as_json: bool) -> None:
+def recalls(answer: Answer) -> None:
     """Show agents' queries and their results, to check recall quality.
 
     Disabled unless `telemetry.recall_qa_enabled` is set in agent.yaml.
@@ -102,10 +104,6 @@ def recalls(node: Node, no_hits: bool, limit: int, agent: str | None, as_json: b
     Example:
       mnemesh telemetry recalls --no-hits
     """
-    answer = node.call(Api.recall_log, no_hits=no_hits or None, limit=limit, agent_id=agent)
-    if as_json:
-        print_json(answer)
-        return
     table(
         ("age", "agent", "ms", "hits", "question", "best hit"),
         [

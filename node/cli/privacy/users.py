@@ -13,7 +13,7 @@ from node.cli.command_group import CommandGroup, json_option
 from node.cli.node_api import Api, Method, Node, with_node
 from node.cli.output_file import new_file
 from node.cli.privacy.holdings import NO_USER_DATA, user_lines
-from node.cli.privacy.user_options import user_options
+from node.cli.privacy.user_options import AGENT_OF_USER, PROJECT_OF_USER, USER_ID, user_options
 from node.cli.terminal import age, json_text, next_page, print_json, print_lines, safe, table
 
 
@@ -88,10 +88,8 @@ def user_find(found: Answer) -> None:
 
 
 @user.command()
-@user_options
-@json_option
-@with_node
-def report(node: Node, as_json: bool, **whose: Any) -> None:
+@calls(Api.report_user, user_id=USER_ID, agent_id=AGENT_OF_USER, project=PROJECT_OF_USER)
+def report(found: Answer) -> None:
     """Show what is stored for the user ID, who may read it, and their erasures.
 
     The report has counts and dates, but no memory text. Its proof lets the person check that a
@@ -101,10 +99,6 @@ def report(node: Node, as_json: bool, **whose: Any) -> None:
     Example:
       mnemesh user report ann@example.org --agent support
     """
-    found = node.call(Api.report_user, **whose)
-    if as_json:
-        print_json(found)
-        return
     print_lines(user_lines(found))
     if others := found.get("other_agents"):
         click.echo(safe(f"\nOther agents with data for this user: {', '.join(others)}"))

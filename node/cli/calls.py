@@ -10,8 +10,9 @@ Such a command declares each argument and option once, in the place where the op
 Like `dataclasses.field`, `argument`, `option` and `flag` return a placeholder but are typed as the
 value that will replace it. So mypy checks their names, types and choices against the typed client.
 
-A command that checks or combines its options, sends several requests or prints more than the answer
-uses `with_node` and `Node.call` instead.
+A command uses `with_node` and `Node.call` instead if it combines its options, needs them for its
+output, sends several requests or has exit codes of its own, or if it has no `--json` that prints
+just the answer.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from node.cli.node_api import Method, Node, P, with_node
 from node.cli.terminal import print_json
 
 T = TypeVar("T")
+Sent = TypeVar("Sent")
 Answer: TypeAlias = dict[str, Any]
 _Decorator: TypeAlias = Callable[[Callable[[Answer], None]], Callable[..., None]]
 
@@ -34,6 +36,7 @@ _Decorator: TypeAlias = Callable[[Callable[[Answer], None]], Callable[..., None]
 class _Placeholder(NamedTuple):
     name: str  # under which click passes the value
     declare: Callable[[Any], Any]  # the decorator that adds it to a command
+    convert: Callable[[Any], Any] = lambda value: value  # gives the value to send
 
 
 def calls(method: Method[P], /, *args: P.args, **fields: P.kwargs) -> _Decorator:
@@ -62,7 +65,9 @@ def _command(
         @wraps(show)
         def command(node: Node, as_json: bool, **given: Any) -> None:
             def filled(value: Any) -> Any:
-                return given[value.name] if isinstance(value, _Placeholder) else value
+                if isinstance(value, _Placeholder):
+                    return value.convert(given[value.name])
+                return value
 
             sent = {name: filled(value) for name, value in fields.items()}
             answer = call(node, method, *map(filled, args), **sent)
@@ -102,6 +107,15 @@ def option(*flags: str, **more: Any) -> Any:
 def flag(name: str, *, help: str) -> bool | None:
     """The placeholder for an option without a value: True if it is given, else it is not sent."""
     return cast("bool | None", option(name, is_flag=True, default=None, help=help))
+
+
+def converted(placeholder: T, convert: Callable[[T], Sent]) -> Sent:
+    """The placeholder for what `convert` makes of an argument or option; it may raise Failure.
+
+    Unlike a click callback, it is checked by mypy, and runs only once the node has been found.
+    """
+    assert isinstance(placeholder, _Placeholder)
+    return cast("Sent", placeholder._replace(convert=convert))
 
 
 AGENT: Final[str | None] = value_of("agent", agent_option)

@@ -12,6 +12,7 @@ from typing import Any, Final, Literal
 
 import click
 
+from node.cli.calls import AGENT, CURSOR, Answer, argument, calls, converted, option
 from node.cli.command_group import Failure, NumberRange, agent_option, cursor_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import hit_filter_options, metadata_option, query_filters
@@ -142,31 +143,29 @@ def _standard_input() -> str:
         raise Failure("standard input is not valid UTF-8") from error
 
 
+def _checked_id(text: str) -> str:
+    """Refuses characters that would change the path of the request."""
+    if not all(one.isalnum() or one == "-" for one in text) or not text.isascii():
+        raise Failure("ID is not a valid id")
+    return text
+
+
+MEMORY_ID: Final = converted(argument("memory_id", metavar="ID"), _checked_id)
+
+
 @click.command(cls=Command)
-@click.argument("memory_id", metavar="ID")
-@agent_option
-@json_option
-@with_node
-def get(
-    node: Node,
-    memory_id: str,
-    agent: str | None,
-    as_json: bool,
-) -> None:
+@calls(Api.get, id=MEMORY_ID, agent_id=AGENT)
+def get(row: Answer) -> None:
     """Show one memory with all its fields.
 
     \b
     Example:
       mnemesh get 1b4e28ba-2fa1-11d2-883f-0016d3cca427
     """
-    row = node.call(Api.get, _checked_id(memory_id), agent_id=agent)
-    if as_json:
-        print_json(row)
-    else:
-        shown = {name: value for name, value in row.items() if value not in (None, [], {})}
-        if "metadata" in shown:
-            shown["metadata"] = json.dumps(shown["metadata"], ensure_ascii=False)
-        print_pairs(shown.items())
+    shown = {name: value for name, value in row.items() if value not in (None, [], {})}
+    if "metadata" in shown:
+        shown["metadata"] = json.dumps(shown["metadata"], ensure_ascii=False)
+    print_pairs(shown.items())
 
 
 @click.command("list", cls=Command, common=("--user", "--agent", "--limit", "--cursor", "--json"))
@@ -235,26 +234,20 @@ def list_memories(
 
 
 @click.command(cls=Command)
-@click.argument("memory_id", metavar="ID")
-@agent_option
-@click.option(
-    "--limit",
-    type=click.IntRange(1, 1000),
-    default=200,
-    show_default=True,
-    help="Events per page.",
+@calls(
+    Api.history,
+    id=MEMORY_ID,
+    agent_id=AGENT,
+    limit=option(
+        "--limit",
+        type=click.IntRange(1, 1000),
+        default=200,
+        show_default=True,
+        help="Events per page.",
+    ),
+    cursor=CURSOR,
 )
-@cursor_option
-@json_option
-@with_node
-def history(
-    node: Node,
-    memory_id: str,
-    agent: str | None,
-    limit: int,
-    cursor: str | None,
-    as_json: bool,
-) -> None:
+def history(page: Answer) -> None:
     """Show a memory's history: when it was created, updated, deleted or recovered.
 
     A forget also appears as `deleted`, and removes the texts from all events.
@@ -263,12 +256,6 @@ def history(
     Example:
       mnemesh history 1b4e28ba-2fa1-11d2-883f-0016d3cca427
     """
-    page = node.call(
-        Api.history, _checked_id(memory_id), agent_id=agent, limit=limit, cursor=cursor
-    )
-    if as_json:
-        print_json(page)
-        return
     table(
         ("when", "event", "by", "reason", "text"),
         [
@@ -381,13 +368,6 @@ def modify(
         print_json(row)
     else:
         click.echo(safe(f"modified  {row['id']}"))
-
-
-def _checked_id(text: str) -> str:
-    """Refuses characters that would change the path of the request."""
-    if not all(one.isalnum() or one == "-" for one in text) or not text.isascii():
-        raise Failure("ID is not a valid id")
-    return text
 
 
 COMMANDS = (remember, get, list_memories, history, modify)

@@ -9,7 +9,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from node.cli.calls import AGENT, Answer, argument, calls, flag, option
+from node.cli.calls import AGENT, Answer, argument, calls, converted, flag, option
 from node.cli.node_api import Api
 from tests.support.scripted_node import URL, answer_with
 
@@ -52,13 +52,26 @@ def test_json_is_printed_instead_of_the_text(monkeypatch: pytest.MonkeyPatch) ->
     assert CliRunner().invoke(find, f"tea --json --url {URL}").output == '{"count":2}\n'
 
 
+def test_a_converted_value_is_sent_instead_of_the_given_one(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    @click.command()
+    @calls(Api.recall, query=converted(argument("text"), str.upper))
+    def shout(answer: Answer) -> None:
+        """Print nothing."""
+
+    sent = answer_with(monkeypatch, "{}")
+    CliRunner().invoke(shout, f"tea --url {URL}")
+    assert json.loads(sent[0].content) == {"query": "TEA"}
+
+
 @pytest.mark.slow
 def test_mypy_rejects_an_option_that_the_operation_cannot_take(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     head = [
         "import click",
-        "from node.cli.calls import argument, calls, flag, option",
+        "from node.cli.calls import argument, calls, converted, flag, option",
         "from node.cli.node_api import Api",
         'calls(Api.list_contradictions, status=option("--status", type=click.Choice(["all"])))',
     ]
@@ -69,6 +82,7 @@ def test_mypy_rejects_an_option_that_the_operation_cannot_take(
         'calls(Api.list_contradictions, agent_id=flag("--agent", help=""))',
         'calls(Api.get_agent, name=option("--name"))',
         'calls(Api.get_request, id=argument("number"))',
+        'calls(Api.get_agent, name=converted(argument("name"), len))',
         "calls(Api.get_agent)",
     ]
     file = tmp_path / "commands.py"

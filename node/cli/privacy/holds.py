@@ -3,46 +3,46 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Any, Final, Literal
 
 import click
 
 from mnemesh.types import ScopeInput
-from node.cli.calls import CURSOR, Answer, calls, flag
-from node.cli.command_group import EXISTING_FILE, CommandGroup, combined, json_option
+from node.cli.calls import CURSOR, Answer, argument, calls, calls_long, converted, flag, value_of
+from node.cli.command_group import EXISTING_FILE, CommandGroup, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.subject_list import memories_here
-from node.cli.privacy.user_options import user_options
+from node.cli.privacy.user_options import AGENT_OF_USER, PROJECT_OF_USER, USER_ID
 from node.cli.terminal import next_page, print_json, print_pairs, table
 from node.cli.times import day
 
 MAX_HELD: Final = 10_000
 """Maximum memories per hold."""
 GROUNDS: Final = (*(f"gdpr-17-3-{letter}" for letter in "abcde"), "law", "other")
-hold_options: Final = combined(
-    click.option(
-        "--ground",
-        type=click.Choice(GROUNDS),
-        required=True,
-        help="Why the records must be kept, such as gdpr-17-3-e for legal claims. Stated in "
-        "certificates.",
-    ),
-    click.option(
-        "--by",
-        metavar="TEXT",
-        help="Who requested the hold, such as a case number; default: the caller. Stored only on "
-        "this node.",
-    ),
-    click.option(
-        "--review",
-        "review_date",
-        callback=day,
-        metavar="DATE",
-        help="When to review the hold, such as 2027-06-30; `mnemesh status` reminds you.",
-    ),
-    json_option,
+ground_option: Final = click.option(
+    "--ground",
+    type=click.Choice(GROUNDS),
+    required=True,
+    help="Why the records must be kept, such as gdpr-17-3-e for legal claims. Stated in "
+    "certificates.",
 )
-"""The options of the commands that place a hold."""
+by_option: Final = click.option(
+    "--by",
+    metavar="TEXT",
+    help="Who requested the hold, such as a case number; default: the caller. Stored only on "
+    "this node.",
+)
+review_option: Final = click.option(
+    "--review",
+    "review_date",
+    callback=day,
+    metavar="DATE",
+    help="When to review the hold, such as 2027-06-30; `mnemesh status` reminds you.",
+)
+# Typed as Any, because mypy cannot match computed choices with the literals of the client.
+GROUND: Final[Any] = value_of("ground", ground_option)
+BY: Final[str | None] = value_of("by", by_option)
+REVIEW_DATE: Final[str | None] = value_of("review_date", review_option)
 
 
 @click.group(cls=CommandGroup)
@@ -62,18 +62,20 @@ def hold() -> None:
     """
 
 
-def _hold_command(kind: str) -> click.Command:
+def _hold_command(kind: Literal["agent", "project"]) -> click.Command:
+    def scope_of(name_or_id: str) -> ScopeInput:
+        return {"kind": kind, "id": name_or_id}
+
     @hold.command(kind)
-    @click.argument("scope", metavar="NAME_OR_ID")
-    @hold_options
-    @with_node
-    def command(node: Node, scope: str, as_json: bool, **given: Any) -> None:
-        _print_hold(
-            node.call(
-                Api.place_hold, scope=cast("ScopeInput", {"kind": kind, "id": scope}), **given
-            ),
-            as_json,
-        )
+    @calls(
+        Api.place_hold,
+        scope=converted(argument("scope", metavar="NAME_OR_ID"), scope_of),
+        ground=GROUND,
+        by=BY,
+        review_date=REVIEW_DATE,
+    )
+    def command(answer: Answer) -> None:
+        _print_hold(answer)
 
     command.help = (
         f"Hold all records of the {kind} NAME_OR_ID.\n\n    This {kind} cannot be erased until the "
@@ -83,15 +85,21 @@ def _hold_command(kind: str) -> click.Command:
     return command
 
 
-for _kind in ("agent", "project"):
-    _hold_command(_kind)
+_hold_command("agent")
+_hold_command("project")
 
 
 @hold.command("user")
-@user_options
-@hold_options
-@with_node
-def hold_user(node: Node, as_json: bool, **given: Any) -> None:
+@calls(
+    Api.hold_user,
+    user_id=USER_ID,
+    agent_id=AGENT_OF_USER,
+    project=PROJECT_OF_USER,
+    ground=GROUND,
+    by=BY,
+    review_date=REVIEW_DATE,
+)
+def hold_user(answer: Answer) -> None:
     """Hold the present and future memories of the user ID.
 
     This node refuses to erase the user until the hold is released.
@@ -100,12 +108,15 @@ def hold_user(node: Node, as_json: bool, **given: Any) -> None:
     Example:
       mnemesh hold user ann@example.org --agent support --ground gdpr-17-3-e
     """
-    _print_hold(node.call(Api.hold_user, **given), as_json)
+    _print_hold(answer)
 
 
 @hold.command("selection")
 @click.argument("file", type=EXISTING_FILE)
-@hold_options
+@ground_option
+@by_option
+@review_option
+@json_option
 @with_node
 def hold_selection(node: Node, file: Path, as_json: bool, **given: Any) -> None:
     """Hold the memories listed in FILE, the reviewed output of `mnemesh subject search -o FILE`.
@@ -119,23 +130,26 @@ def hold_selection(node: Node, file: Path, as_json: bool, **given: Any) -> None:
     """
     ids = memories_here(node, file)
     for start in range(0, len(ids), MAX_HELD):
-        _print_hold(
-            node.call(Api.place_hold, memories=ids[start : start + MAX_HELD], **given), as_json
-        )
+        answer = node.call(Api.place_hold, memories=ids[start : start + MAX_HELD], **given)
+        print_json(answer) if as_json else _print_hold(answer)
 
 
 @hold.command("memory")
-@click.argument("ids", nargs=-1, required=True, metavar="ID...")
-@hold_options
-@with_node
-def hold_memory(node: Node, ids: tuple[str, ...], as_json: bool, **given: Any) -> None:
+@calls(
+    Api.place_hold,
+    memories=argument("ids", nargs=-1, required=True, metavar="ID..."),
+    ground=GROUND,
+    by=BY,
+    review_date=REVIEW_DATE,
+)
+def hold_memory(answer: Answer) -> None:
     """Hold individual memories.
 
     \b
     Example:
       mnemesh hold memory 1b4e28ba-2fa1-11d2-883f-0016d3cca427 --ground law
     """
-    _print_hold(node.call(Api.place_hold, memories=list(ids), **given), as_json)
+    _print_hold(answer)
 
 
 @hold.command("list")
@@ -164,10 +178,8 @@ def hold_list(page: Answer) -> None:
 
 
 @hold.command("release")
-@click.argument("number", type=click.IntRange(min=1), metavar="HOLD")
-@json_option
-@with_node
-def hold_release(node: Node, number: int, as_json: bool) -> None:
+@calls_long(Api.release_hold, id=argument("number", type=click.IntRange(min=1), metavar="HOLD"))
+def hold_release(answer: Answer) -> None:
     """Release a hold, by its number in `mnemesh hold list`.
 
     Erased or forgotten records that only this hold retained are deleted now, and an addendum to the
@@ -177,13 +189,10 @@ def hold_release(node: Node, number: int, as_json: bool) -> None:
     Example:
       mnemesh hold release 7
     """
-    _print_hold(node.call_long(Api.release_hold, number), as_json)
+    _print_hold(answer)
 
 
-def _print_hold(answer: dict[str, Any], as_json: bool) -> None:
-    if as_json:
-        print_json(answer)
-        return
+def _print_hold(answer: Answer) -> None:
     dates = ("placed_at", "review_at", "released_at")
     print_pairs(
         [

@@ -1,4 +1,4 @@
-"""`mnemesh import` and `export`: read memories from files, and write them to a file."""
+"""`mnemesh import`: read memories from files."""
 
 from __future__ import annotations
 
@@ -24,10 +24,8 @@ from node.cli.importing.check import check_import
 from node.cli.importing.checkpoints import ProgressFile
 from node.cli.importing.run import SHOWN, Confirmed, ImportRun, Summary
 from node.cli.importing.sync import Sync, delete
-from node.cli.node_api import Api, Node, given_url, open_node, unless_refused, with_node
-from node.cli.output_file import new_file, output_options
-from node.cli.progress import shown_progress
-from node.cli.terminal import json_text, print_json, safe
+from node.cli.node_api import Api, Node, given_url, open_node, unless_refused
+from node.cli.terminal import print_json, safe
 from node.cli.user_options import user_fields
 from node.importing.origins import Origin
 from node.importing.parsers.formats import BY_SUFFIX, FORMATS
@@ -403,47 +401,4 @@ def _list(lines: Sequence[tuple[str, str]], count: int) -> None:
         click.echo(f"  and {count - len(lines)} more", err=True)
 
 
-@click.command(cls=Command)
-@output_options
-@agent_option
-@click.option(
-    "--all-users/--no-users",
-    default=None,
-    help="Include the memories of every end user. Default: yes, with the permission all_users.",
-)
-@with_node
-def export(
-    node: Node,
-    output: Path | None,
-    force: bool,
-    agent: str | None,
-    all_users: bool | None,
-) -> None:
-    """Write the memories of an agent as JSON lines, which `mnemesh import` reads.
-
-    With --user, only those of that end user.
-
-    \b
-    Example:
-      mnemesh export --agent bob -o bob.jsonl
-    """
-    exported = node.stream(Api.export_memories, agent_id=agent, all_users=all_users)
-    if output is None:
-        with exported as lines:
-            for line in lines:
-                click.echo(json_text(line))
-        return
-    count = 0
-    with (
-        new_file(output, force=force) as file,
-        shown_progress("exporting") as advance,
-        exported as lines,
-    ):
-        for line in lines:
-            file.write(f"{line}\n".encode())
-            count += 1
-            advance(1)
-    click.echo(f"{count} memories in {output}", err=True)
-
-
-COMMANDS = (import_files, export)
+COMMANDS = (import_files,)

@@ -3,70 +3,45 @@
 from __future__ import annotations
 
 import json
-import os
-import re
-import shutil
 import sys
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from dataclasses import asdict, replace
-from itertools import groupby
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
-from typing import Any, Final
+from typing import Any
 
 import click
 
-from node.cli.command_group import Failure, agent_option, find_workspace, node_options
+from node.cli.command_group import ERROR, Failure, agent_option, find_workspace, node_options
 from node.cli.command_help import Command
+from node.cli.importing.arguments import ImportArguments
 from node.cli.importing.check import check_import
 from node.cli.importing.checkpoints import ProgressFile
-from node.cli.importing.run import SHOWN, Confirmed, ImportRun, Summary
+from node.cli.importing.report import (
+    imported_line,
+    json_report,
+    print_places,
+    print_report,
+    warn_of_retention,
+    would_import_line,
+)
+from node.cli.importing.run import SHOWN, Confirmed, ImportRun
+from node.cli.importing.source_paths import SourcePaths
 from node.cli.importing.sync import Sync, delete
 from node.cli.node_api import Api, Node, given_url, open_node, unless_refused
-from node.cli.terminal import print_json, safe
+from node.cli.terminal import print_json
 from node.cli.user_options import user_fields
-from node.importing.origins import Origin
-from node.importing.parsers.formats import BY_SUFFIX, FORMATS
-from node.importing.parsers.piece import is_routine
+from node.importing.parsers.formats import FORMATS
 from node.importing.parsers.times import ORDER_NAMES
-from node.importing.sources import Entry, Findings, ReadOptions, read_items
-from node.text_files import open_text
-
-PIPE: Final = Path("-")
-"""The SOURCE argument for standard input."""
-_STARTS: Final = {r"\{|\[\s*\{": "jsonl", r"<!doctype html|<html": "html", r"%pdf-": "pdf"}
-_DECISIONS: Final = {
-    "hidden": "not shared: it resembles a memory that was made private or archived",
-    "withheld": "left out: it resembles a restricted or forgotten memory; see --restore",
-}
-"""The note that the report shows for the places in each of these fields of `Summary`."""
+from node.importing.sources import ReadOptions
 
 
-def _keep_input(pipe: Path) -> Path:
-    """Copy standard input or another pipe to a temporary file, since it may be read twice."""
-    folder = click.get_current_context().with_resource(TemporaryDirectory(prefix="mnemesh-"))
-    file = Path(folder) / ("standard input" if pipe == PIPE else pipe.name)
-    with click.open_file(str(pipe), "rb") as stream, file.open("wb") as copy:
-        shutil.copyfileobj(stream, copy)
-    return file
-
-
-def _format_of(piped: Path) -> str | None:
-    """The format of piped input by its first characters; None if its suffix names one."""
-    if piped.suffix.lower() in BY_SUFFIX:
-        return None
-    with piped.open("rb") as stream, suppress(UnicodeError):
-        start = open_text(stream).read(1_024).lstrip().lower()
-        for pattern, name in _STARTS.items():
-            if re.match(pattern, start):
-                return name
-    return None
-
-
-def _encoding(context: click.Context, option: click.Parameter, name: str | None) -> str | None:
+def _checked_encoding(
+    context: click.Context, option: click.Parameter, name: str | None
+) -> str | None:
     try:
+        # Unlike `codecs.lookup`, decoding also refuses codecs that give no text, such as base64.
         b"  ".decode(name or "utf-8", "ignore")
     except (LookupError, UnicodeError):
         text = f"unknown encoding {name!r}; examples are windows-1252, iso-8859-15 and utf-16-le"
@@ -105,13 +80,12 @@ def _encoding(context: click.Context, option: click.Parameter, name: str | None)
 )
 @click.option(
     "--format",
-    "format_",
     type=click.Choice(list(FORMATS)),
     help="Read all files in this format, whatever their suffix.",
 )
 @click.option(
     "--encoding",
-    callback=_encoding,
+    callback=_checked_encoding,
     metavar="NAME",
     help="The encoding of files that are not UTF-8, such as windows-1252.",
 )
@@ -143,27 +117,7 @@ def _encoding(context: click.Context, option: click.Parameter, name: str | None)
 @click.option("--json", "as_json", is_flag=True, help="Print the summary as JSON.")
 @node_options
 def import_files(
-    sources: tuple[Path, ...],
-    agent: str | None,
-    project: str | None,
-    adopter: str | None,
-    from_user: str | None,
-    kind: str | None,
-    tags: tuple[str, ...],
-    format_: str | None,
-    encoding: str | None,
-    date_order: str | None,
-    header_row: int | None,
-    share: bool,
-    sync: bool,
-    yes: bool,
-    restore: bool,
-    dry_run: bool,
-    restart: bool,
-    as_json: bool,
-    path: str | None,
-    url: str | None,
-    token: str | None,
+    sources: tuple[Path, ...], path: str | None, url: str | None, token: str | None, **options: Any
 ) -> None:
     """Import files, folders or standard input (`-`) as memories.
 
@@ -199,151 +153,46 @@ def import_files(
       mnemesh import old-notes/ --encoding windows-1252
       curl -s https://example.org/guide | mnemesh import - --format html
     """
-    if agent and adopter:
-        raise click.UsageError("--agent and --as cannot be combined")
-    if from_user is not None and "user_id" not in user_fields():
-        raise click.UsageError("--from-user requires --user")
-    if yes and not sync:
-        raise click.UsageError("--yes requires --sync")
-    missing = [each for each in sources if each != PIPE and not os.access(each, os.F_OK)]
-    if missing and not sync:
-        raise click.BadParameter(_does_not_exist(missing), param_hint="'SOURCE...'")
-    pipes = [each for each in dict.fromkeys(sources) if each == PIPE or each.is_fifo()]
-    if sync and pipes:
-        raise click.UsageError("--sync requires files or folders, not a pipe")
-    copies = {each: _keep_input(each) for each in pipes}
-    node = _find_node(path, url, token) if dry_run and not sync else open_node(path, url, token)
-    if node and (adopter or agent):  # an unknown agent fails the command, not each line
-        node.call(Api.get_agent, adopter or agent or "")
-    extras = {"project": project, "type": kind, "tags": list(tags)}
-    options = ReadOptions(
-        format_, encoding, date_order, header_row, _projects(node), share, _model_tokens(node)
-    )
-    findings, confirmed = Findings(), Confirmed() if sync else None
+    given = ImportArguments(user_id=user_fields().get("user_id"), **options)
+    given.check()
+    source_paths = SourcePaths(sources, sync=given.sync)
 
-    def items() -> Iterator[Entry]:
-        nonlocal findings
-        findings = found = Findings()  # a resumed import may read the sources twice
-        for source in sources:
-            if piped := copies.get(source):
-                chosen = replace(options, format=format_ or _format_of(piped))
-                yield from read_items(piped, extras, chosen, found, Origin.of_pipe(piped))
-            elif source not in missing:
-                yield from read_items(source, extras, options, found)
+    # A dry run can check the files alone, but a sync compares them with the node's memories.
+    needs_node = given.sync or not given.dry_run
+    node = open_node(path, url, token) if needs_node else _node_if_running(path, url, token)
+    if node is not None and given.receiving_agent:
+        # An unknown agent should fail the command once, instead of failing each line.
+        node.call(Api.get_agent, given.receiving_agent)
 
-    # `adopt`: store the exported memories of other agents as this agent's own
-    target: dict[str, Any] = {"to_agent": adopter or agent} | ({"adopt": True} if adopter else {})
-    user = {"user_id": user_fields()["user_id"]} if "user_id" in user_fields() else {}
-    target |= {"to_user": user["user_id"]} if user else {}
-    target |= {} if from_user is None else {"from_user": from_user}
-    target |= {"restore": True} if restore else {}
-    if dry_run or node is None:
-        summary = check_import(items, target, node, confirmed)
-        text = _would_import(summary, node is not None)
+    read_options = _read_options(node, given)
+    items = partial(source_paths.read, given.item_extras(), read_options)
+    confirmed = Confirmed() if given.sync else None
+    if given.dry_run or node is None:
+        summary = check_import(items, given.target_fields(), node, confirmed)
+        counts = would_import_line(summary, has_node=node is not None)
     else:
-        places = [str(source if source in copies else source.resolve()) for source in sources]
-        place = given_url(path, url) or str(find_workspace(path).root)
-        progress = ProgressFile(
-            [
-                place,
-                agent,
-                adopter,
-                extras,
-                format_,
-                encoding,
-                places,
-                *user.values(),
-                *filter(None, [from_user]),
-                *[True] * share,
-                *["restore"] * restore,
-            ]
-        )
-        if restart or sync:  # a sync needs the node's result for every item
-            progress.delete()
-        summary = ImportRun(node, target, items, progress, confirmed).run()
-        updated = f"{summary.updated} updated, " if summary.updated else ""
-        text = (
-            f"{summary.stored} stored, {updated}{summary.deduped} known already, "
-            f"{summary.refused} refused, {summary.failed} failed"
-        )
-    report = asdict(summary)
-    if not summary.past_ttl:
-        del report["past_ttl"]
-    notes = [
-        {"place": place, "note": note, "count": count}
-        for name, note in _DECISIONS.items()
-        for place, count in report.pop(name).items()
-    ]
-    notes += [
-        {"place": place, "note": note, "count": count}
-        for note, (place, count) in sorted(findings.notes.items(), key=lambda n: is_routine(n[0]))
-    ]
-    report |= {"notes": notes} | ({"dry_run": True} if dry_run else {})
-    if not as_json:
-        _print_report(text, summary, notes, has_sources=len(missing) < len(sources))
-    _warn_of_rules(summary)
+        destination = given_url(path, url) or str(find_workspace(path).root)
+        progress = _prepare_progress(destination, given, source_paths)
+        summary = ImportRun(node, given.target_fields(), items, progress, confirmed).run()
+        counts = imported_line(summary)
+
+    report = json_report(summary, source_paths.findings, dry_run=given.dry_run)
+    if not given.as_json:
+        print_report(counts, summary, source_paths.findings, has_sources=source_paths.any_exists())
+    warn_of_retention(summary)
     try:
         if node is not None and confirmed is not None:
-            named = {"agent_id": target["to_agent"], "user_id": target.get("to_user")}
-            owner = {name: value for name, value in named.items() if value is not None}
-            on_disk = Sync(sources, missing, findings.complete - confirmed.failed)
-            stale = on_disk.stale(node, owner, confirmed.ids)
-            report |= {"stale": len(stale), "deleted": 0}
-            if _may_delete(stale, dry_run=dry_run, yes=yes):
-                delete(node, owner, [each["id"] for each in stale])
-                report["deleted"] = len(stale)
-            if not as_json:
-                click.echo(f"would delete {len(stale)}" if dry_run else f"{len(stale)} deleted")
-            if on_disk.kept:
-                raise Failure(
-                    f"{_does_not_exist(missing)} Its memories without another copy are kept: "
-                    f"{on_disk.kept}. To delete them, sync an empty folder or file of that name."
-                )
-            if missing and not stale:
-                raise click.BadParameter(_does_not_exist(missing), param_hint="'SOURCE...'")
+            _delete_stale(node, given, source_paths, confirmed, report)
     finally:
-        if as_json:
+        # The JSON waits for the counts of the sync, but must report the import even if that fails.
+        if given.as_json:
             print_json(report)
     if summary.failed or summary.refused:
-        click.get_current_context().exit(1)
+        click.get_current_context().exit(ERROR)
 
 
-def _does_not_exist(missing: Sequence[Path]) -> str:
-    return f"Path {click.format_filename(missing[0])!r} does not exist."
-
-
-def _projects(node: Node | None) -> frozenset[str]:
-    """The names and ids of the node's projects, as far as the credential may list them."""
-    answer = node and unless_refused(lambda: node.call(Api.list_projects))
-    projects = answer["projects"] if answer else []
-    return frozenset(each[key].casefold() for each in projects for key in ("name", "id"))
-
-
-def _model_tokens(node: Node | None) -> int | None:
-    """How much of a text the node's model reads; None if all of it, or if the node does not say."""
-    body = json.dumps({"lines": [], **user_fields()})
-    answer = node and unless_refused(lambda: node.post_with_retry("/api/memory/import/check", body))
-    return answer.get("model_tokens") if answer else None
-
-
-def _may_delete(stale: Sequence[dict[str, Any]], *, dry_run: bool, yes: bool) -> bool:
-    """Show the stale memories and ask. Raises Failure unless the user agrees."""
-    if not stale:
-        return False
-    click.echo(f"memories whose file or section is gone: {len(stale)}", err=True)
-    files = Counter(each["source_id"].partition("#")[0] for each in stale)
-    _list([(name, str(count)) for name, count in files.most_common(SHOWN)], len(files))
-    if dry_run or yes:
-        return not dry_run
-    if not sys.stdin.isatty():
-        raise Failure("nothing was deleted: --yes is required when not running in a terminal")
-    if not click.confirm("Delete them?", err=True):
-        raise Failure("nothing was deleted")
-    return True
-
-
-def _find_node(path: str | None, url: str | None, token: str | None) -> Node | None:
-    """The running node, if any; a dry run does not need one."""
+def _node_if_running(path: str | None, url: str | None, token: str | None) -> Node | None:
+    """The node, if it answers now; this does not wait for one that is starting."""
     try:
         node = open_node(path, url, token, timeout_s=0)
         node.request("GET", "/health")
@@ -352,53 +201,98 @@ def _find_node(path: str | None, url: str | None, token: str | None) -> Node | N
     return node
 
 
-def _would_import(summary: Summary, has_node: bool) -> str:
-    if not has_node:
-        text = f"would import {summary.read - summary.failed}, {summary.failed} with errors"
-        return f"{text}; no node is running, so duplicates were not checked"
-    updated = f"update {summary.updated}, " if summary.updated else ""
-    refused = f"{summary.refused} refused, " if summary.refused else ""
-    return (
-        f"would import {summary.stored}, {updated}{summary.deduped} known already, "
-        f"{refused}{summary.failed} with errors"
+def _read_options(node: Node | None, given: ImportArguments) -> ReadOptions:
+    options = ReadOptions(
+        format=given.format,
+        encoding=given.encoding,
+        date_order=given.date_order,
+        header_row=given.header_row,
+        share=given.share,
     )
+    if node is None:
+        return options
+    return replace(options, projects=_projects(node), model_tokens=_model_tokens(node))
 
 
-def _warn_of_rules(summary: Summary) -> None:
-    for rule, count in summary.past_ttl.items():
-        texts = "1 text is" if count == 1 else f"{count:,} texts are"
-        warning = f"{texts} already due under {rule}, and will be deleted at the next retention run"
-        click.echo(safe(f"warning: {warning}"), err=True)
+def _projects(node: Node) -> frozenset[str]:
+    """The names and ids of the node's projects, as far as the credential may list them."""
+    answer = unless_refused(lambda: node.call(Api.list_projects))
+    projects = answer["projects"] if answer else []
+    names = [project["name"].casefold() for project in projects]
+    ids = [project["id"].casefold() for project in projects]
+    return frozenset(names + ids)
 
 
-def _print_report(
-    text: str, summary: Summary, notes: Sequence[dict[str, Any]], *, has_sources: bool
+def _model_tokens(node: Node) -> int | None:
+    """How much of a text the node's model reads; None if all of it, or if the node does not say."""
+    # The answer to any check has the limit, so this checks an import without lines.
+    body = json.dumps({"lines": [], **user_fields()})
+    answer = unless_refused(lambda: node.post_with_retry("/api/memory/import/check", body))
+    return answer.get("model_tokens") if answer else None
+
+
+def _prepare_progress(
+    destination: str, given: ImportArguments, sources: SourcePaths
+) -> ProgressFile:
+    """The import's progress file, which is deleted if the import must start from the beginning."""
+    key = given.progress_key(destination, sources.stable_names())
+    progress = ProgressFile(key)
+    # A sync cannot resume, because it would take the memories of the skipped items for stale.
+    if given.restart or given.sync:
+        progress.delete()
+    return progress
+
+
+def _delete_stale(
+    node: Node,
+    given: ImportArguments,
+    sources: SourcePaths,
+    confirmed: Confirmed,
+    report: dict[str, Any],
 ) -> None:
-    click.echo(text)
-    if has_sources and not summary.read:
-        click.echo(f"nothing to import; the supported files are {', '.join(BY_SUFFIX)}", err=True)
-    failures = [(each["place"], each["error"]) for each in summary.failures]
-    _list(failures, summary.failed + summary.refused)
-    if summary.skipped:
-        click.echo(f"files skipped: {summary.skipped}", err=True)
-        _list([(each["place"], each["reason"]) for each in summary.skipped_files], summary.skipped)
-    for is_minor, group in groupby(notes, lambda each: is_routine(each["note"])):
-        click.echo("routine notes:" if is_minor else "notes:", err=True)
-        lines = [
-            (
-                each["place"],
-                each["note"] + (f" ({each['count']} times)" if each["count"] > 1 else ""),
-            )
-            for each in group
-        ]
-        _list(lines[: SHOWN if is_minor else 3 * SHOWN], len(lines))
+    """Delete the memories whose file or section is gone, for `--sync`.
+
+    It adds each count to `report` as soon as it is known, since a later step may raise an error.
+    """
+    owner = given.owner_fields()
+    fully_imported = sources.findings.complete - confirmed.failed
+    on_disk = Sync(sources.paths, sources.missing, fully_imported)
+    stale = on_disk.stale(node, owner, confirmed.ids)
+    report["stale"] = len(stale)
+    report["deleted"] = 0
+    if stale:
+        _print_stale(stale)
+    if stale and not given.dry_run:
+        if not given.yes:
+            _confirm_deletion()
+        delete(node, owner, [memory["id"] for memory in stale])
+        report["deleted"] = len(stale)
+    if not given.as_json:
+        click.echo(f"would delete {len(stale)}" if given.dry_run else f"{len(stale)} deleted")
+    if on_disk.kept:
+        raise Failure(
+            f"{sources.missing_path_error().message} Its memories without another copy are kept: "
+            f"{on_disk.kept}. To delete them, sync an empty folder or file of that name."
+        )
+    if sources.missing and not stale:
+        # No memory came from the missing path, so it is probably misspelt.
+        raise sources.missing_path_error()
 
 
-def _list(lines: Sequence[tuple[str, str]], count: int) -> None:
-    for place, text in lines:
-        click.echo(f"  {safe(place)}: {safe(text)}", err=True)
-    if count > len(lines):
-        click.echo(f"  and {count - len(lines)} more", err=True)
+def _print_stale(stale: Sequence[dict[str, Any]]) -> None:
+    click.echo(f"memories whose file or section is gone: {len(stale)}", err=True)
+    # A source id has the name of the file before its `#`.
+    per_file = Counter(memory["source_id"].partition("#")[0] for memory in stale)
+    shown = [(file, str(count)) for file, count in per_file.most_common(SHOWN)]
+    print_places(shown, total=len(per_file))
+
+
+def _confirm_deletion() -> None:
+    """Raises Failure unless the user agrees."""
+    if not sys.stdin.isatty():
+        raise Failure("nothing was deleted: --yes is required when not running in a terminal")
+    if not click.confirm("Delete them?", err=True):
+        raise Failure("nothing was deleted")
 
 
 COMMANDS = (import_files,)

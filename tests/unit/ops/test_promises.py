@@ -14,6 +14,7 @@ from pkgutil import resolve_name
 import click
 import msgspec
 
+from node.cli.importing.arguments import ImportArguments
 from node.cli.main import cli
 from node.config.reload import is_hot
 from node.knowledge.change_table import PAYLOADS
@@ -216,10 +217,12 @@ def test_each_option_is_used_by_its_command() -> None:
         ChangeRequestInput,
         UserInput,
         EraseUserInput,
+        ImportArguments,
     )
     passed_on = product().named("pop") | {each.name for kind in inputs for each in fields(kind)}
     passed_on |= {name for payload in PAYLOADS.values() for name in payload.__struct_fields__}
     assert unused_options(cli, passed_on) == []
+    assert product().unused([f"{ImportArguments.__module__}.ImportArguments"]) == []
 
 
 def test_an_option_that_its_command_ignores_is_found() -> None:

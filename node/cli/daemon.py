@@ -299,7 +299,8 @@ def up(
     if not (standby or reader or beside):
         explain_first_start(workspace.root)
     if detach:
-        options = ["--standby"] * standby + ["--reader"] * reader
+        roles = {"--standby": standby, "--reader": reader}
+        options = [option for option, is_given in roles.items() if is_given]
         click.get_current_context().exit(start_detached(workspace, options=options))
     if background == "on-demand":
         stop_when_unused(workspace.root)

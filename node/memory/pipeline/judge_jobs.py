@@ -44,22 +44,20 @@ log = logging.getLogger(__name__)
 
 ACTOR: Final = "pipeline"
 INTERVAL_S: Final = 1.0
-JOBS: Final = 100
-"""Maximum memories judged per tick."""
+MAX_JOBS_PER_TICK: Final = 100
 JOBS_BESIDE_WRITES: Final = 10
 """Memories per tick under write load, which is when more than this arrived since the last tick."""
 REST_BESIDE_WRITES: Final = 19
 """Under write load, the pause as a multiple of the last tick's duration: a 5 % duty cycle."""
 LONGEST_REST_S: Final = 10.0
-ENQUEUED: Final = 2_000
-"""Maximum jobs created per statement."""
+JOBS_PER_INSERT: Final = 2_000
 ATTEMPTS: Final = 3
-NEAR: Final = 20
+NEIGHBOURS: Final = 20
 """Nearest neighbours that are checked for earlier memories with the same scope label (a tag)."""
 FULL_LOOKBACK: Final = timedelta(seconds=90)
 """Lookback of a tick every FULL_SCAN_INTERVAL, to catch transactions of up to a minute."""
 FULL_SCAN_INTERVAL: Final = timedelta(seconds=30)
-RECENT: Final = timedelta(seconds=5)
+SHORT_LOOKBACK: Final = timedelta(seconds=5)
 """Lookback of the other ticks, from the previous tick."""
 JOBS_TASK: Final = "pipeline jobs"
 
@@ -76,7 +74,7 @@ class Pipeline:
         self._context = context
         self._searching = searching
         self._settings = settings
-        self._since: datetime | None = None
+        self._enqueued_until: datetime | None = None
         """All memories stored before this time have a job; None while the pipeline is off."""
         self._last_tick = context.now()
         self._interval_s = INTERVAL_S
@@ -99,47 +97,55 @@ class Pipeline:
         """
         self._interval_s = INTERVAL_S
         if not self._settings().enabled:
-            self._since = None
+            self._enqueued_until = None
             self._context.node.health.succeeded(TaskKind.WORKER, JOBS_TASK)
             return 0
         db = self._context.db
         started = trio.current_time()
         graph = self._context.residency.graph  # the in-memory vector index
-        inserted = graph.stats().inserted_total
+        inserted_before = graph.stats().inserted_total
         is_busy = await self._enqueue() > JOBS_BESIDE_WRITES
+        # A job that is still leased belongs to a tick that was interrupted.
         await db.transact(memory_jobs.release, ATTEMPTS, self._context.now())
         count = 0
-        has_more = True
-        while has_more and (leased := await db.transact(memory_jobs.lease, JOBS_BESIDE_WRITES)):
+        while leased := await db.transact(memory_jobs.lease, JOBS_BESIDE_WRITES):
             db.activity.stir()
             count += len(leased)
             has_failed = await self._judge_all(leased)
-            is_busy |= graph.stats().inserted_total - inserted > JOBS_BESIDE_WRITES
-            has_more = count < JOBS and not (is_busy or has_failed)
+            inserted_meanwhile = graph.stats().inserted_total - inserted_before
+            is_busy |= inserted_meanwhile > JOBS_BESIDE_WRITES
+            if is_busy or has_failed or count >= MAX_JOBS_PER_TICK:
+                break
         if is_busy:
             took = trio.current_time() - started
             self._interval_s = INTERVAL_S + min(REST_BESIDE_WRITES * took, LONGEST_REST_S)
         return count
 
     async def _enqueue(self) -> int:
-        """Create jobs for new memories; returns how many were stored since the last tick."""
+        """Create jobs for new memories; returns how many were stored since the last tick.
+
+        A memory appears only when its transaction commits, which is later than its recorded time.
+        Each tick therefore looks back a little, and an occasional full scan finds slow commits.
+        """
         db = self._context.db
         now = self._context.now()
-        if self._since is None:
+        if self._enqueued_until is None:
             last = await db.read(memory_jobs.newest)
-            self._since = self._last_tick = now if last is None else last - FULL_LOOKBACK
-        is_full_scan = now - self._since > FULL_LOOKBACK + FULL_SCAN_INTERVAL
-        since = self._since if is_full_scan else max(self._since, self._last_tick - RECENT)
+            self._enqueued_until = self._last_tick = now if last is None else last - FULL_LOOKBACK
+        is_full_scan = now - self._enqueued_until > FULL_LOOKBACK + FULL_SCAN_INTERVAL
+        since = self._enqueued_until
+        if not is_full_scan:
+            since = max(since, self._last_tick - SHORT_LOOKBACK)
         agents = [agent.id for agent in self._context.agents.all()]  # none that is being erased
         new = 0
-        is_behind = True
-        while is_behind:
-            stored = await db.transact(memory_jobs.enqueue, since, agents, ENQUEUED)
-            new += sum(at > self._last_tick for at in stored)
-            is_behind = len(stored) == ENQUEUED
-            since = stored[-1] if is_behind else now
+        while True:
+            stored_at = await db.transact(memory_jobs.enqueue, since, agents, JOBS_PER_INSERT)
+            new += sum(at > self._last_tick for at in stored_at)
+            if len(stored_at) < JOBS_PER_INSERT:
+                break
+            since = stored_at[-1]
         if is_full_scan:
-            self._since = max(self._since, now - FULL_LOOKBACK)
+            self._enqueued_until = max(self._enqueued_until, now - FULL_LOOKBACK)
         self._last_tick = now
         return new
 
@@ -152,26 +158,26 @@ class Pipeline:
             memories.with_vectors, [job.memory_id for job in leased], model
         )
         rows = {row.memory.id: row for row in found}
-        unrelated: list[int] = []
+        without_target: list[int] = []
         failed: dict[int, str] = {}
         for job in leased:
             agent = context.agents.get(job.agent_id)
             row = rows.get(job.memory_id)
             if agent is None or row is None or not is_judged(row.memory):
-                unrelated.append(job.id)
+                without_target.append(job.id)
                 continue
             try:
                 still_replaces = await self._recheck(job, row.memory)
                 judgement = await self._judge(agent, row)
-                if judgement.target is None and still_replaces:
+                if judgement.target is not None:
+                    await self._decide(job, row.memory, judgement.target, judgement)
+                elif still_replaces:  # the search leaves out the memory that it has superseded
                     note = {"action": "update", "reason": SAME_STATEMENT, "review": False}
                     await context.db.transact(
                         memory_jobs.complete, [job.id], context.now(), note, job.target_id
                     )
-                elif judgement.target is None:
-                    unrelated.append(job.id)
                 else:
-                    await self._decide(job, row.memory, judgement.target, judgement)
+                    without_target.append(job.id)
             except Unavailable:
                 raise
             except MnemeshError as error:
@@ -184,9 +190,9 @@ class Pipeline:
                 health.failed(TaskKind.WORKER, JOBS_TASK, error, tolerated=1)
         if not failed:
             health.succeeded(TaskKind.WORKER, JOBS_TASK)
-        if unrelated:
+        if without_target:
             added = {"action": ADD.action}
-            await context.db.transact(memory_jobs.complete, unrelated, context.now(), added)
+            await context.db.transact(memory_jobs.complete, without_target, context.now(), added)
         for job_id, code in failed.items():
             await context.db.transact(memory_jobs.release, ATTEMPTS, context.now(), [job_id], code)
         return bool(failed)
@@ -204,8 +210,9 @@ class Pipeline:
         async def work(tx: Tx) -> bool:
             await context.derivations.lock(tx, new.agent_id, new.user_id)
             for old in await memories.lock_live(tx, [target]):
-                if (old.superseded_by, old.updated_by) != (new.id, ACTOR):
-                    break
+                is_own_decision = old.superseded_by == new.id and old.updated_by == ACTOR
+                if not is_own_decision:
+                    return False
                 if corrects(new.content, old.content):
                     return True
                 with suppress(StateConflict):  # its text is current again already
@@ -219,7 +226,7 @@ class Pipeline:
         new = row.memory
         search = PreparedQuery(
             row.vector,
-            NEAR,
+            NEIGHBOURS,
             context.agents.viewer(agent.for_user(new.user_id)),
             Filters(agents=frozenset([agent.id])),
             superseded=False,
@@ -232,11 +239,9 @@ class Pipeline:
             return ADD  # unrelated to earlier memories
         found = {each.id: each for each in await context.db.read(memories.by_ids, ids)}
         near = [found[one] for one in ids if one in found]
-        for later in near:
-            # It was judged before this one arrived, or was stated again since.
-            is_missed = later.first_hlc < new.first_hlc and is_judged(later)
-            if is_missed and is_earlier(new, later) and corrects(later.content, new.content):
-                await context.db.transact(_judge_again, later.id)
+        for neighbour in near:
+            if _is_missed_correction(neighbour, new):
+                await context.db.transact(_judge_again, neighbour.id)
         return judge(new, [old for old in near if is_earlier(old, new)])
 
     async def _decide(self, job: LeasedJob, new: Memory, old: Memory, judgement: Judgement) -> None:
@@ -249,14 +254,15 @@ class Pipeline:
 
         async def work(tx: Tx) -> None:
             await context.derivations.lock(tx, new.agent_id, new.user_id)
-            rows = {row.id: row for row in await memories.by_ids(tx, [new.id, old.id], lock=True)}
-            if {*map(_state, rows.values())} != {_state(new), _state(old)}:
+            locked = await memories.by_ids(tx, [new.id, old.id], lock=True)
+            if {_version(row) for row in locked} != {_version(new), _version(old)}:
                 raise Conflict("a memory changed while it was judged")
             # Reads the generations (epochs) of the agent and project; raises if one was erased.
             await context.node.scopes.epochs_for_write(tx, new.agent_id, new.project_id)
             now = context.now()
             if replaces:
                 await supersede(tx, context, old, new, ACTOR)
+            blocked = self._review_reason(old)
             await history.record(
                 tx,
                 new,
@@ -264,18 +270,36 @@ class Pipeline:
                 now=now,
                 changed_by=ACTOR,
                 reason=judgement.reason,
-                metadata=_metadata(judgement, old, replaces=replaces, blocked=self._reason(old)),
+                metadata=_metadata(judgement, old, replaces=replaces, blocked=blocked),
             )
             note = {"action": judgement.action, "reason": judgement.reason, "review": review}
             await memory_jobs.complete(tx, [job.id], now, note, old.id)
 
         await context.publisher.commit_in_turn(new.agent_id, work)
 
-    def _reason(self, old: Memory) -> str:
+    def _review_reason(self, old: Memory) -> str:
         """Why superseding a memory needs human review."""
         if not self._settings().destructive:
             return "destructive_mutations_disabled"
         return "pinned" if old.pinned else "uncertain"
+
+
+def _is_missed_correction(neighbour: Memory, new: Memory) -> bool:
+    """Whether `neighbour` corrects `new`, but its own job may have run too early to notice.
+
+    Jobs run in the order of storing, and each compares its memory only with those stated earlier.
+    An import of old notes or a restated fact makes the two orders differ:
+
+        neighbour   stored first    stated in June    "The rent is 900 euros."
+        new         stored second   stated in March   "The rent is 800 euros."
+    """
+    was_stored_first = neighbour.first_hlc < new.first_hlc
+    return (
+        was_stored_first
+        and is_judged(neighbour)
+        and is_earlier(new, neighbour)
+        and corrects(neighbour.content, new.content)
+    )
 
 
 async def _judge_again(tx: Tx, memory_id: MemoryId) -> None:
@@ -283,7 +307,8 @@ async def _judge_again(tx: Tx, memory_id: MemoryId) -> None:
         await memory_jobs.enqueue_one(tx, row)
 
 
-def _state(memory: Memory) -> tuple[object, ...]:
+def _version(memory: Memory) -> tuple[object, ...]:
+    """A value that changes when the memory is edited or stated again."""
     return memory.id, memory.hlc, memory.stated_at
 
 
@@ -296,4 +321,6 @@ def _metadata(judgement: Judgement, old: Memory, *, replaces: bool, blocked: str
     if replaces:
         return found | {"updatedMemoryId": target}
     found |= {"reviewNeeded": True, "contradictionRisk": judgement.action == "contradiction"}
-    return found | ({"blockedReason": blocked} if judgement.action == "update" else {})
+    if judgement.action == "update":
+        found["blockedReason"] = blocked
+    return found

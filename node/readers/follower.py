@@ -361,7 +361,7 @@ class Follower:
     async def _commit_beat(self) -> followers.Renewal:
         """Commit a beat, and deal with a change of the primary."""
         self._beat += 1
-        mark = self._mirror.mark
+        before_beat = self._mirror.progress
         erased = set(self._cleared_erasures)
         db = self.services.db
         arguments = self.run_id, self._beat, self._lease_ms, self._served_request, erased
@@ -378,7 +378,7 @@ class Follower:
         self._committed_beat = self._beat
         self._cleared_erasures -= erased
         if self._primary_started in (None, renewal.started):
-            self._mirror.settle(mark)
+            self._mirror.settle(before_beat)
         else:
             if isinstance(db, ReaderDatabase):
                 db.last_beat = self.run_id, self._beat

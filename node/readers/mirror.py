@@ -1,7 +1,16 @@
 """Keeps the indexes and caches of a process equal to rows that another process writes.
 
-Every row enters the hot graph under one lock, and is read after the snapshot that the mirror has
-reached. Whatever changes it later is therefore found by a later pass.
+A *pass* (`advance`) applies what was committed since the previous one. It finds that by a
+PostgreSQL snapshot, which says which transactions had ended. Every row enters the hot graph under
+one lock, and is read after the snapshot that the mirror has reached. Whatever changes it later is
+therefore found by a later pass.
+
+A failover can lose the last transactions, including some that a pass has applied. A *beat* is the
+heartbeat that this process commits each second (`follower.py`). A new primary that has a beat also
+has everything before it, so each beat *settles* the passes that preceded it:
+
+    pass 1, pass 2, beat, pass 3, failover
+    The mirror goes back to the snapshot of pass 2, and reads the rows of pass 3 again.
 """
 
 from __future__ import annotations
@@ -11,6 +20,7 @@ import time
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
+import msgspec
 import numpy as np
 import trio
 
@@ -47,6 +57,13 @@ REFILL_S: Final = 5.0
 IDS_PER_QUERY: Final = 5_000
 
 
+class Progress(msgspec.Struct, frozen=True):
+    """How far a mirror has followed the rows."""
+
+    snapshot: str | None = None
+    passes: int = 0
+
+
 class Mirror:
     """Follows the rows into the hot graph, the cold index and the caches of access rights."""
 
@@ -56,46 +73,48 @@ class Mirror:
         self._residency = services.index.residency
         self.lock = trio.StrictFIFOLock()
         """Held from reading rows until they are in the graph."""
-        self._snapshot: str | None = None
+        self.progress = Progress()
+        """Where the next pass begins."""
+        self._settled = Progress()
+        """Where it begins after a failover."""
+        self._applied_in_pass: dict[MemoryId, int] = {}
+        """The rows whose change a failover could still undo, with the number of their last pass."""
+        self._ids_to_reread: list[MemoryId] = []
         self._generation: Mark | None = None
         """An early mark of the database, which a restore or a new generation voids."""
-        self._topics_snapshot: str | None = None
         self._stale_topics = set(TOPICS)
-        self._passed_at = time.monotonic()
+        self._topics_snapshot: str | None = None
+        """Changes up to here were noted in `_stale_topics`, even if their pass then failed."""
+        self._topics_read_at = time.monotonic()
         self._hidden: frozenset[MemoryId] = frozenset()
-        self._settled_snapshot: str | None = None
-        """A PostgreSQL snapshot that survives a failover, since a beat was committed after it."""
-        self._unsettled: dict[MemoryId, int] = {}
-        """The rows that were applied after it, with the number of their pass."""
-        self._ids_to_reread: list[MemoryId] = []
-        self._passes = 0
-        self._deferred_at = -math.inf
-        self._fill_at = -math.inf
-        self._labels = np.empty(0, np.int64)
-        self._keys = np.empty(0, np.int64)
+        self._left_cold_at = -math.inf
+        """When a pass last found too many rows to apply, which is the sign of an import."""
+        self._next_fill_at = -math.inf
+        self._hashed_labels = np.empty(0, np.int64)
+        self._id_hashes = np.empty(0, np.int64)
+        """The hash of the id of each resident in `_hashed_labels`, in the same order."""
 
     async def begin(self) -> None:
         """Note where to follow from; call it before any row is loaded."""
         found = await self._services.db.read_committed(cold_rows.changes, None)
-        self._snapshot = self._settled_snapshot = found.snapshot
+        self.progress = self._settled = Progress(found.snapshot)
         self._generation = found.newest_mark
 
-    @property
-    def mark(self) -> tuple[str | None, int]:
-        """The present state, for `settle`."""
-        return self._snapshot, self._passes
-
-    def settle(self, mark: tuple[str | None, int]) -> None:
-        """Note that a beat was committed after this state was reached."""
-        self._settled_snapshot, passes = mark
-        self._unsettled = {key: at for key, at in self._unsettled.items() if at > passes}
+    def settle(self, progress: Progress) -> None:
+        """Note that a beat was committed after the mirror had come this far."""
+        self._settled = progress
+        self._applied_in_pass = {
+            memory_id: number
+            for memory_id, number in self._applied_in_pass.items()
+            if number > progress.passes
+        }
 
     async def rewind(self) -> None:
         """Follow from the settled state again, since a new primary reuses later transaction ids."""
         async with self.lock:
-            self._snapshot = self._settled_snapshot
+            self.progress = Progress(self._settled.snapshot, self.progress.passes)
+            self._ids_to_reread = list(self._applied_in_pass)
             self._topics_snapshot = None
-            self._ids_to_reread = list(self._unsettled)
             self._stale_topics = set(TOPICS)
 
     async def advance(self) -> int:
@@ -109,25 +128,30 @@ class Mirror:
             if not found.is_complete:
                 raise StartAgain("the database no longer has all changes since the last pass")
             self._generation = self._generation or found.newest_mark
-            is_late = time.monotonic() - self._passed_at > TOPICS_KEPT_S
-            self._stale_topics.update(TOPICS if is_late else state.topics)
-            self._topics_snapshot = state.snapshot
-            self._passed_at = time.monotonic()
+            self._note_stale_topics(state)
             await self._reload_topics()
+            this_pass = self.progress.passes + 1
             written = list(dict.fromkeys((*self._ids_to_reread, *found.written)))
             if written or len(found.deleted):
                 services.db.writes += 1  # makes the cold index catch up before its next search
-                self._unsettled |= dict.fromkeys(written, self._passes + 1)
+                self._applied_in_pass |= dict.fromkeys(written, this_pass)
                 await self._apply(written, found.deleted)
-            self._snapshot = found.snapshot
+            self.progress = Progress(found.snapshot, this_pass)
             self._ids_to_reread = []
-            self._passes += 1
         return state.beat or 0
 
     async def _read_changes(self, tx: Tx) -> tuple[followers.Followed, cold_rows.RowChanges]:
         """Read the last beat and then the changed rows, so that the rows include that beat."""
         state = await followers.followed(tx, self._run, self._topics_snapshot)
-        return state, await cold_rows.changes(tx, self._snapshot, self._generation, state.snapshot)
+        since = self.progress.snapshot
+        return state, await cold_rows.changes(tx, since, self._generation, state.snapshot)
+
+    def _note_stale_topics(self, state: followers.Followed) -> None:
+        now = time.monotonic()
+        may_lack_notes = now - self._topics_read_at > TOPICS_KEPT_S
+        self._stale_topics.update(TOPICS if may_lack_notes else state.topics)
+        self._topics_snapshot = state.snapshot
+        self._topics_read_at = now
 
     async def _reload_topics(self) -> None:
         services = self._services
@@ -144,7 +168,7 @@ class Mirror:
         if "graphs" in stale:
             services.index.graph_owners |= await db.read(graphs.owners)
         if "hidden" in stale:
-            hidden = await db.read(_hidden, services.local)
+            hidden = await db.read(_read_hidden, services.local)
             await self._forget(hidden - self._hidden)
             self._hidden = hidden
         stale.clear()
@@ -154,10 +178,11 @@ class Mirror:
         if len(deleted):
             await self._forget(await trio.to_thread.run_sync(self._residents_of, deleted))
         if len(written) > MAX_APPLIED_ROWS:
-            self._deferred_at = time.monotonic()
+            self._left_cold_at = time.monotonic()
+            # The graph refuses a memory that it has removed, until `_receive` lets it back in.
             removed = list(filter(residency.was_removed, written))
             await residency.make_cold(written)
-            written = removed  # only `_receive` lets them back in
+            written = removed
         for start in range(0, len(written), PAGE_ROWS):
             ids = written[start : start + PAGE_ROWS]
             rows = await self._live_rows(ids)
@@ -185,17 +210,26 @@ class Mirror:
         received = [Version(row.memory, row.vector) for row in rows]
         await self._services.index.publisher.follow(MemoryChanges(received=received))
 
-    def _residents_of(self, keys: Keys) -> list[MemoryId]:
-        """The residents whose ids have these hashes. Hashes each resident once."""
-        lookup = self._residency.graph.lookup
-        live = lookup.all_labels()
-        is_kept = np.isin(self._labels, live, assume_unique=True)
-        new = np.setdiff1d(live, self._labels, assume_unique=True)
-        ids = [each.id if each else b"" for each in lookup.records(new)]
-        self._labels = np.concatenate((self._labels[is_kept], new))
-        self._keys = np.concatenate((self._keys[is_kept], keys_of_ids(ids)))
-        found = lookup.records(self._labels[np.isin(self._keys, keys)])
+    def _residents_of(self, deleted: Keys) -> list[MemoryId]:
+        """The residents among deleted rows, which the database names only by a hash of their id."""
+        self._update_id_hashes()
+        labels = self._hashed_labels[np.isin(self._id_hashes, deleted)]
+        found = self._residency.graph.lookup.records(labels)
         return [each.id for each in found if each is not None]
+
+    def _update_id_hashes(self) -> None:
+        """Hash the ids of new residents, and drop the hashes of those that have left.
+
+        A label is the graph's number for a resident. It is never reused, so its hash stays valid.
+        """
+        lookup = self._residency.graph.lookup
+        live_labels = lookup.all_labels()
+        is_kept = np.isin(self._hashed_labels, live_labels, assume_unique=True)
+        new_labels = np.setdiff1d(live_labels, self._hashed_labels, assume_unique=True)
+        # An empty id keeps the place of a resident that has left meanwhile.
+        new_ids = [each.id if each else b"" for each in lookup.records(new_labels)]
+        self._hashed_labels = np.concatenate((self._hashed_labels[is_kept], new_labels))
+        self._id_hashes = np.concatenate((self._id_hashes[is_kept], keys_of_ids(new_ids)))
 
     async def fill(self) -> None:
         """Load cold rows while the graph has room, and those that recalls have asked for."""
@@ -206,14 +240,16 @@ class Mirror:
         model = residency.model
         async with self.lock:
             await residency.load_wanted(db)
-        if not residency.can_fill or self._is_importing() or time.monotonic() < self._fill_at:
+        if not residency.can_fill or self._is_importing() or time.monotonic() < self._next_fill_at:
             return
-        marks = residency.state.marks
+        cold_marks = residency.state.marks  # tells `loaded` whether rows became cold meanwhile
         ceiling = graph.stats().ceiling
         now = services.local.wall()
+        # Asking for one row more than fits shows whether any must stay cold.
         ids = await db.read(memories.load_order, model, now, ceiling + 1)
         cold = [each for each in ids if each not in graph and each not in self._hidden]
-        cold = cold[: max(ceiling - len(graph), 0)]
+        room = max(ceiling - len(graph), 0)
+        cold = cold[:room]
         with graph.growing_to(len(graph) + len(cold)):
             for start in range(0, len(cold), PAGE_ROWS):
                 if self._is_importing():
@@ -224,14 +260,14 @@ class Mirror:
         has_other_models = await db.read(memories.has_other_vectors, model, now)
         # A row that was deleted meanwhile needs another round.
         is_missing = any(each not in graph and each not in self._hidden for each in ids)
-        residency.state.loaded(marks, has_cold=has_other_models or is_missing)
-        self._fill_at = time.monotonic() + (REFILL_S if residency.has_cold else 0)
+        residency.state.loaded(cold_marks, has_cold=has_other_models or is_missing)
+        self._next_fill_at = time.monotonic() + (REFILL_S if residency.has_cold else 0)
 
     def _is_importing(self) -> bool:
-        return time.monotonic() - self._deferred_at < IMPORT_GAP_S
+        return time.monotonic() - self._left_cold_at < IMPORT_GAP_S
 
 
-async def _hidden(tx: Tx, node: LocalNode) -> frozenset[MemoryId]:
+async def _read_hidden(tx: Tx, node: LocalNode) -> frozenset[MemoryId]:
     """The memories that must not be read although their rows exist."""
     ids = await followers.hidden(tx)
     for erasure_id, _, _ in await erasures.open_ids(tx):
@@ -277,9 +313,11 @@ async def _erasure_target(tx: Tx, erasure_id: str) -> tuple[Target, bool]:
     ids = {each async for page in pages for each in page}
     if not reached(row.state, State.VERIFIED):
         ids.update(await erasure_items.memories(tx, erasure_id, IDS_PER_QUERY))
-    scope = row.user or (Scope(ScopeKind(row.kind), row.ext_id) if row.ext_id else None)
     is_still_closed = row.open_epoch is None and await erasures.is_newest(tx, row)
-    if row.user is not None and not is_still_closed:
-        scope = None  # the user has returned
-    target = Target(scope, tuple(sorted(ids)), is_still_closed)
+    scope: Scope | None
+    if row.user is not None:
+        scope = row.user if is_still_closed else None  # a user who has returned keeps new data
+    else:
+        scope = Scope(ScopeKind(row.kind), row.ext_id) if row.ext_id else None
+    target = Target(scope, tuple(sorted(ids)), whole_scope=is_still_closed)
     return target, row.config["graph"] == "rebuild"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
 import pytest
 import trio
 
@@ -85,6 +87,33 @@ async def test_a_reader_that_was_stopped_during_a_failover_serves_the_new_state(
             await edge.world.db.transact(generations.renew)
             with pytest.raises(StartAgain):
                 await reader._mirror.advance()
+
+
+async def test_a_rewound_mirror_reads_only_the_rows_that_no_beat_has_settled(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.key = CLUSTER_KEY
+    async with site.node() as edge, site.reader() as reader:
+        mirror = reader._mirror
+        ann = await edge.world.agent("ann")
+        await edge.world.store(ann, "the settled quagga")
+        await mirror.advance()
+        before_beat = mirror.progress
+        lost = await edge.world.store(ann, "the lost zebra")
+        await mirror.advance()
+        mirror.settle(before_beat)
+        graph = reader.services.index.residency.graph
+        assert lost.id in graph
+        # Like a failover, this leaves no record of a deletion.
+        site.sql("DELETE FROM memories WHERE content LIKE '%zebra'", "DELETE FROM deleted_memories")
+        read_rows = AsyncMock(wraps=mirror._live_rows)
+        monkeypatch.setattr(mirror, "_live_rows", read_rows)
+
+        await mirror.rewind()
+        await mirror.advance()
+
+        read_rows.assert_awaited_once_with([lost.id])
+        assert lost.id not in graph
 
 
 async def test_a_failover_keeps_the_cold_files_and_finds_rows_whose_edit_it_lost(

@@ -17,6 +17,7 @@ from typing import Self
 import msgspec
 import numpy as np
 import trio
+from numpy.typing import NDArray
 
 from erasure import users
 from erasure.erasure_context import ErasureContext, ErasureRun, ResidueFound, State, reached
@@ -52,16 +53,18 @@ from storage.rows.privacy import suppressed_texts
 from storage.text.terms import all_of
 from storage.user_scope import UserScope
 
-CANARY_BYTES = 48  # shortest erased text to scan for; shorter ones may occur in unrelated rows
+MIN_CANARY_BYTES = 48
+"""A canary is an erased text that is scanned for. A shorter one may occur in unrelated rows."""
 PAGE_BYTES = 256 * LEAF_BYTES
 """Bytes of the Merkle leaves (keyed hashes of record ids) that are hashed per batch."""
-RESIDENTS = 4_096
-"""Number of hot graph records that are checked per batch."""
+RESIDENTS_PER_BATCH = 4_096
 NEIGHBOURS = 10
 """Results per vector search; none of them may be an erased memory."""
 _INTEREST = "legitimate-interest"
-# A tombstone is stable when it is old and all members have acknowledged it.
-_FOREVER, _UNTIL_STABLE, _RELEASE = "permanent", "tombstones stable", "release"
+_FOREVER = "permanent"
+_UNTIL_STABLE = "tombstones stable"
+"""A tombstone is stable when it is old and all members have acknowledged it."""
+_UNTIL_RELEASE = "release"
 
 
 @dataclass(slots=True)
@@ -119,7 +122,7 @@ async def verify(ctx: ErasureContext, run: ErasureRun) -> Verification:
             ctx.count("residues_total", name, n)
         places = ", ".join(sorted({*counts.hits, *counts.residue}))
         raise ResidueFound(f"erased records are still found: {places}")
-    return Verification(len(counts.paths), counts.probes, 0, 0, scanned)
+    return Verification(len(counts.paths), counts.probes, hits=0, residue=0, scanned=scanned)
 
 
 def searched_places(ctx: ErasureContext, tables: Sequence[ScopedTable]) -> set[str]:
@@ -159,15 +162,15 @@ async def _count_scope(
     counts.add_residue("marks of diffs", 1, await scopes.count_marks(tx, run.id))
     if run.scope is None or not run.whole_scope or isinstance(run.scope, UserScope):
         return
-    column = "agent_id" if run.scope.agent_id else "project_id"
-    memory_column = dict(memory_counts(tables))
-    for table, name in scope_counts(tables, column):
+    owner = "agent_id" if run.scope.agent_id else "project_id"
+    memory_columns = dict(memory_counts(tables))
+    for table, column in scope_counts(tables, owner):
         if table in kept.tables:
-            by = memory_column[table]
+            memory_column = memory_columns[table]
             held = sorted(kept.ids)
-            left = await scopes.count_others(tx, table, name, run.scope.id, by, held)
+            left = await scopes.count_others(tx, table, column, run.scope.id, memory_column, held)
         else:
-            left = await scopes.count_by_id(tx, table, name, run.scope.id)
+            left = await scopes.count_by_id(tx, table, column, run.scope.id)
         counts.add_residue(f"rows of {table}", 1, left)
     if run.scope.agent_id:
         left = await scopes.count_by_id(tx, "deliveries", "recipient", run.scope.id)
@@ -184,12 +187,12 @@ async def _count_user(
     kept: _Kept,
     counts: _Counts,
 ) -> None:
-    _, newer = await users.split_memories(tx, ctx.node, user)
-    memory_column = dict(memory_counts(tables))
-    staying = [*kept.ids, *newer]
+    _, after_fence = await users.split_memories(tx, ctx.node, user)
+    memory_columns = dict(memory_counts(tables))
+    staying = [*kept.ids, *after_fence]
     for table in user_tables(tables):
-        by = memory_column.get(table.name)
-        left = await user_scopes.count_rows(tx, table.name, user, by, staying)
+        memory_column = memory_columns.get(table.name)
+        left = await user_scopes.count_rows(tx, table.name, user, memory_column, staying)
         counts.add_residue(f"rows of {table.name}", 1, left)
 
 
@@ -203,8 +206,8 @@ async def _count_ids(
 ) -> None:
     """Count the rows that refer to `ids`; `gone` is the subset that is under no legal hold."""
     columns = memory_counts(tables)
-    keeping = [each for each in columns if each[0] in kept.tables]
-    others = [each for each in columns if each[0] not in kept.tables]
+    keeping = [(table, column) for table, column in columns if table in kept.tables]
+    others = [(table, column) for table, column in columns if table not in kept.tables]
     for part, wanted in ((others, ids), (keeping, gone)):
         for table, left in (await scopes.count_by_memory(tx, part, wanted)).items():
             counts.add_residue(f"rows of {table} by memory", len(wanted), left)
@@ -218,10 +221,11 @@ def _count_residents(graph: HotGraph, target: Target) -> int:
     ids = frozenset(target.ids)
     if target.user is not None:  # by id: users are erased too often to read all residents
         return sum(one in graph for one in ids)
+    # The empty id matches no resident, whereas None would match all that have no project.
     scope = target.scope.id if target.scope is not None and target.whole_scope else b""
     return sum(
         1
-        for part in slices(graph.residents(), RESIDENTS)
+        for part in slices(graph.residents(), RESIDENTS_PER_BATCH)
         for one in part
         if one.id in ids or one.agent_id == scope or one.project_id == scope
     )
@@ -265,7 +269,7 @@ def _search_graph(graph: HotGraph, run: ErasureRun, erased: frozenset[MemoryId])
 
 async def _scan_bytes(ctx: ErasureContext, run: ErasureRun, counts: _Counts) -> tuple[str, ...]:
     texts = [sample.text.encode("utf-8") for sample in run.samples]
-    canaries = [text for text in texts if len(text) >= CANARY_BYTES]
+    canaries = [text for text in texts if len(text) >= MIN_CANARY_BYTES]
     if not canaries:
         return ()
     found = await ctx.db.read(
@@ -304,20 +308,34 @@ class TierRecords:
         """
         ordered = sorted(batches, key=attrgetter("plan"))
         sizes = [len(each.leaves) // LEAF_BYTES for each in ordered]
-        given = np.frombuffer(b"".join(each.leaves for each in ordered), f"S{LEAF_BYTES}")
-        leaves, first = np.unique(given, return_index=True)
-        batch_of = np.repeat(np.arange(len(ordered)), sizes)[first]
+        leaves, batch_of_leaf = _distinct_leaves(ordered, sizes)
+        distinct_counts = np.bincount(batch_of_leaf, minlength=len(ordered)).tolist()
         made = cls()
-        for each, size, own in zip(
-            ordered, sizes, np.bincount(batch_of, minlength=len(ordered)).tolist(), strict=True
-        ):
-            made.by_plan[each.plan] += own
-            made.left += 0 if each.removed or each.plan == HELD else size
-        is_freed = np.array([each.plan != HELD for each in ordered], np.bool_)
-        made.leaves = leaves[is_freed[batch_of]].tobytes()
+        for batch, size, distinct in zip(ordered, sizes, distinct_counts, strict=True):
+            made.by_plan[batch.plan] += distinct
+            if not batch.removed and batch.plan != HELD:
+                made.left += size
+        is_batch_freed = np.array([each.plan != HELD for each in ordered], np.bool_)
+        is_leaf_freed = is_batch_freed[batch_of_leaf]
+        made.leaves = leaves[is_leaf_freed].tobytes()
         made.removal = _root_over(made.leaves)
+        # Without a hold, both roots cover the same leaves, so they are hashed only once.
         made.plan = _root_over(leaves.tobytes()) if made.by_plan[HELD] else made.removal
         return made
+
+
+def _distinct_leaves(
+    batches: Sequence[LeafBatch], sizes: Sequence[int]
+) -> tuple[NDArray[np.bytes_], NDArray[np.intp]]:
+    """The distinct leaves in ascending order, and for each the index of its first batch.
+
+    `sizes` are the batches' numbers of leaves. The comments follow the batches [b, c] and [a, b].
+    """
+    joined = b"".join(each.leaves for each in batches)
+    leaf_at = np.frombuffer(joined, f"S{LEAF_BYTES}")  # [b, c, a, b]
+    leaves, first_positions = np.unique(leaf_at, return_index=True)  # [a, b, c] and [2, 0, 1]
+    batch_at = np.repeat(np.arange(len(batches)), sizes)  # [0, 0, 1, 1]
+    return leaves, batch_at[first_positions]  # [a, b, c] and [1, 0, 0]
 
 
 def _root_over(leaves: bytes) -> hashes.SortedRoot:
@@ -395,7 +413,7 @@ async def _set_verified(
 
 def _tier(records: TierRecords, level: str, how: str) -> Tier:
     """`level` is how thoroughly the records were removed (`L0` to `L3`), `how` is the method."""
-    kept = records.by_plan["retain"]
+    kept = records.by_plan[HELD]
     return Tier(
         found=records.plan.n,
         removed=records.by_plan["remove"],
@@ -424,22 +442,23 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
         kept.append(Retained(what, 1, "names it in this node's list", _INTEREST, until))
     suppresses = run.row.config.get("content_suppression_ms")
     if suppresses and (texts := await suppressed_texts.of_erasure(tx, run.row)):
+        count, expiry = texts
         what = "keyed hashes of texts"
-        until = texts[1].date().isoformat()
-        kept.append(Retained(what, texts[0], "refuse the same texts", _INTEREST, until))
+        until = expiry.date().isoformat()
+        kept.append(Retained(what, count, "refuse the same texts", _INTEREST, until))
     if marks := await removal_marks.of_erasure(tx, run.id):
         count, expiry = marks
         what = "keyed hashes of session keys, request keys and owners"
         until = expiry.date().isoformat()
         kept.append(Retained(what, count, "refuse repeated requests", _INTEREST, until))
-    kept += await _held(tx, run)
+    kept += await _retained_by_holds(tx, run)
     scope = run.scope
     if scope is None:
         return kept
     if scope.kind is not ScopeKind.SELECTION and (held := await user_scopes.count_held(tx, scope)):
         what = "plain hashes of user ids"
         why = "find what a legal hold on the user covers"
-        kept.append(Retained(what, held, why, "legal", _RELEASE))
+        kept.append(Retained(what, held, why, "legal", _UNTIL_RELEASE))
     tombs, copies = await tombstones.count_evidence(
         tx, run.id, scope.agent_id, scope.project_id, run.bounds.selected
     )
@@ -454,15 +473,16 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
     return kept
 
 
-async def _held(tx: Tx, run: ErasureRun) -> list[Retained]:
+async def _retained_by_holds(tx: Tx, run: ErasureRun) -> list[Retained]:
     """Counts of retained memories by legal hold, and of their history events."""
     held = await erasure_items.held(tx, run.id, MEMORY_TIERS)
-    events = sum((await erasure_items.count_held(tx, run.id)).values()) - len(held)
+    held_by_tier = await erasure_items.count_held(tx, run.id)
+    events = sum(held_by_tier.values()) - len(held)
     by_hold = Counter((one.hold_id, one.ground) for one in held)
-    kept = [
-        Retained("held records", n, f"hold {hold_id or 'released'}", ground or "legal", _RELEASE)
-        for (hold_id, ground), n in by_hold.items()
-    ]
+    kept = []
+    for (hold_id, ground), count in by_hold.items():
+        why = f"hold {hold_id or 'released'}"
+        kept.append(Retained("held records", count, why, ground or "legal", _UNTIL_RELEASE))
     if events:
-        kept.append(Retained("events of held records", events, "history", "legal", _RELEASE))
+        kept.append(Retained("events of held records", events, "history", "legal", _UNTIL_RELEASE))
     return kept

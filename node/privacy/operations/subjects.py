@@ -3,6 +3,8 @@
 They cover the agents that the caller may erase. A compliance officer queries each node through this
 one, then erases a reviewed list everywhere. Labels are a memory's speaker (`who`), free-text
 `scope`, id in its source system, conversation or file name (`sequence`), tags and metadata.
+
+A memory's *home* is the node of its agent, and is asked for its consent to the erasure.
 """
 
 from __future__ import annotations
@@ -277,22 +279,29 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
     elif given.agent_id is not None or given.user_id is not None:
         await _check_owner(call, given)
     not_searched = tuple(map(call.member, given.not_searched))
-    elsewhere = await _without_needless_homes(call, given)
-    ids = tuple(sorted({*given.memories, *(one for _, theirs in elsewhere for one in theirs)}))
+    elsewhere = await _listed_elsewhere(call, given)
+    ids_elsewhere = {one for _, theirs in elsewhere for one in theirs}
+    ids = tuple(sorted({*given.memories, *ids_elsewhere}))
     if not 0 < len(ids) <= MAX_SELECTED:
         raise InvalidInput(f"memories and elsewhere must have 1 to {MAX_SELECTED} ids in total")
     scope = selection_of(ids)  # what the erasure covers, identified by a hash of the ids
     own = call.services.local.node_id
     foreign = {one for home, theirs in elsewhere if home != own for one in theirs}
-    is_known = await call.services.db.read(_check_selected, call, scope, ids, foreign)
+    db = call.services.db
+    is_repeated = await db.read(_check_selected, call, scope, ids, foreign)
+    request = await read_request(call, given, scope)
+    to_erase = ids
+    consents: tuple[Consent, ...] = ()
+    if not is_repeated:
+        to_erase = await db.read(_with_derived, call, ids)
+        consents = await _ask_homes(call, scope, ids, elsewhere, dry_run=given.dry_run)
+    not_found = await db.read(_count_unknown, sorted({*ids} - foreign))
     request = replace(
-        await read_request(call, given, scope),
-        memories=ids if is_known else await call.services.db.read(_with_derived, call, ids),
-        consents=()
-        if is_known
-        else await _ask_homes(call, scope, ids, elsewhere, dry_run=given.dry_run),
+        request,
+        memories=to_erase,
+        consents=consents,
         not_searched=not_searched,
-        not_found=await call.services.db.read(_count_unknown, sorted({*ids} - foreign)),
+        not_found=not_found,
     )
     return await start_erasure(call, request)
 
@@ -324,7 +333,7 @@ async def _matching(call: Call, given: EraseSelectionInput, wanted: OwnFilters) 
             tx,
             agent.id,
             filters,
-            MAX_SELECTED + 1,
+            MAX_SELECTED + 1,  # one more shows that too many match
             deleted=True,
             restricted=True,
             users=agent.users,
@@ -337,26 +346,35 @@ async def _matching(call: Call, given: EraseSelectionInput, wanted: OwnFilters) 
                     f"more than {MAX_SELECTED} memories and claims match: narrow the filters, or "
                     "set partial to erase them in parts"
                 )
+            # Memories differ in their number of claims, so drop a quarter and count again.
             ids = ids[: min(len(ids) * 3 // 4, MAX_SELECTED)]
         return ids
 
     return await call.services.db.read(select)
 
 
-async def _without_needless_homes(call: Call, given: EraseSelectionInput) -> Elsewhere:
-    """`elsewhere` by node id, with one of `memories` only if a member has it and this node not.
+async def _listed_elsewhere(call: Call, given: EraseSelectionInput) -> Elsewhere:
+    """`given.elsewhere` by node id, without the memories that count as this node's.
 
-    The home keeps a memory that, after the search, was restricted (blocked from use), forgotten
-    (deleted, but not yet erased) or made private.
+    A copy is listed twice: in `memories`, and in `elsewhere` with its home. The second entry is for
+    a copy that has gone since the search, because the memory was restricted, forgotten or made
+    private. The home then still has the text.
+
+        the copy   the home    the entry in `elsewhere`
+        is here    any         is dropped, since the copy names its home
+        is gone    a member    is kept, so that the home is asked
+        is gone    no member   is dropped, since it would make the whole request fail
     """
-    listed = {*given.memories}
+    listed_here = set(given.memories)
     members = {each.node_id for each in _other_members(call)}
-    here = await call.services.db.read(data_subjects.homes, given.memories)
+    stored_here = await call.services.db.read(data_subjects.homes, given.memories)
     elsewhere = []
     for each in given.elsewhere:
         home = call.member(each.node_id)
-        needless = here.keys() if home in members else listed
-        if theirs := [one for one in each.memories if one not in needless]:
+        theirs = [one for one in each.memories if one not in stored_here]
+        if home not in members:
+            theirs = [one for one in theirs if one not in listed_here]
+        if theirs:
             elsewhere.append((home, theirs))
     return elsewhere
 
@@ -396,44 +414,48 @@ async def _ask_homes(
     """
     own = call.services.local.node_id
     members = {each.node_id for each in _other_members(call)}
-    here = await call.services.db.read(data_subjects.homes, ids)
-    here |= dict.fromkeys(await call.services.db.read(logged_recalls.owners, ids), own)
-    homes: defaultdict[NodeId, set[MemoryId]] = defaultdict(set)
+    home_of = await call.services.db.read(data_subjects.homes, ids)
+    questions = await call.services.db.read(logged_recalls.owners, ids)
+    home_of |= dict.fromkeys(questions, own)
+    stored_here = home_of.keys()
+    by_home: defaultdict[NodeId, set[MemoryId]] = defaultdict(set)
     for home, theirs in elsewhere:
         if home not in {own, *members}:
             raise NotFound(f"node {home.hex()} not found")
         for one in theirs:
-            if here.get(one, home) != home:
+            if one in stored_here and home_of[one] != home:
                 raise InvalidInput(f"memory {id_text(one)} does not belong to node {home.hex()}")
-            homes[home].add(one)
-    for one, home in here.items():
-        homes[home].add(one)
-    homes.pop(own, None)
-    counted = await _consents(call, scope, homes, here.keys(), only_count=True)
+            by_home[home].add(one)
+    for one, home in home_of.items():
+        by_home[home].add(one)
+    by_home.pop(own, None)
+    counted = await _consents(call, scope, by_home, stored_here, only_count=True)
     if dry_run:
         return counted
-    present = {each.node_id: homes[each.node_id] for each in counted}
-    return await _consents(call, scope, present, here.keys(), only_count=False)
+    answering = {each.node_id: by_home[each.node_id] for each in counted}
+    return await _consents(call, scope, answering, stored_here, only_count=False)
 
 
 async def _consents(
     call: Call,
     scope: Scope,
-    homes: Mapping[NodeId, set[MemoryId]],
-    here: Collection[MemoryId],
+    by_home: Mapping[NodeId, set[MemoryId]],
+    stored_here: Collection[MemoryId],
     *,
     only_count: bool,
 ) -> tuple[Consent, ...]:
-    """The replies of these home nodes; `here` are the memories that this node also holds.
+    """The replies of these home nodes.
 
-    Raises NotAnswered if a node needed for the erasure does not reply, and NotFound if a node does
-    not find all its memories in the credential's project.
+    The erasure needs a home's reply only if some of its memories are not stored here. Raises
+    NotAnswered if such a home does not reply, and NotFound if it does not find all its memories in
+    the credential's project.
     """
     answers = await _officer(call).ask_consent(
-        scope, {home: sorted(theirs) for home, theirs in homes.items()}, only_count=only_count
+        scope, {home: sorted(theirs) for home, theirs in by_home.items()}, only_count=only_count
     )
     for home, answer in answers.items():
-        if not (missing := len(homes[home].difference(here))):
+        missing = len(by_home[home].difference(stored_here))
+        if not missing:
             continue
         if isinstance(answer, NotAnswered):
             raise NotAnswered(
@@ -447,35 +469,40 @@ async def _consents(
 
 
 async def _check_selected(
-    tx: Tx, call: Call, scope: Scope, ids: Sequence[MemoryId], elsewhere: set[MemoryId]
+    tx: Tx, call: Call, scope: Scope, ids: Sequence[MemoryId], foreign: set[MemoryId]
 ) -> bool:
     """Whether the selection was erased before.
 
-    Raises NotFound unless each memory is or was in the credential's agent or project. Memories that
-    exist only `elsewhere` are checked by their home node, and only for a new erasure.
+    Raises NotFound unless each memory is or was in the credential's agent or project. The `foreign`
+    ones, which only other nodes have, are checked by their home, and only for a new erasure.
     """
-    known = await erasures.get(tx, erasure_of(call.services.erasure, scope))
+    earlier = await erasures.get(tx, erasure_of(call.services.erasure, scope))
+    is_repeated = earlier is not None
     bound = call.credential.bound
     if bound is None:
-        return known is not None
+        return is_repeated
     handle = call.services.local.handle(bound)  # its pseudonym in erasure records
-    if known is not None and known.config.get("within") == handle.hex():
-        # This scope has erased the same list before. It cannot be checked again, because erased
-        # queries leave no record.
+    if earlier is not None and earlier.config.get("within") == handle.hex():
+        # This agent or project has erased the same list before. It cannot be checked again, because
+        # erased queries leave no record.
         return True
-    in_scope = dict.fromkeys(elsewhere if bound.project_id and known is None else (), True)
-    in_scope |= {
-        memory_id: handle == agent if bound.agent_id else bound.id == project
-        for memory_id, agent, project in await tombstones.of_memories(tx, ids)
-    }
+    may_erase: dict[MemoryId, bool] = {}
+    if bound.project_id and not is_repeated:
+        may_erase = dict.fromkeys(foreign, True)
+    # What this node knows of a memory overrides the caller's word that it is foreign.
+    for memory_id, agent_handle, project_id in await tombstones.of_memories(tx, ids):
+        if bound.agent_id:
+            may_erase[memory_id] = agent_handle == handle
+        else:
+            may_erase[memory_id] = project_id == bound.id
     for row in await memories.by_ids(tx, ids):
-        in_scope[row.id] = bound.id in (row.agent_id, row.project_id)
-    for question, owner in (await logged_recalls.owners(tx, ids)).items():
-        in_scope[question] = bound.id in owner
+        may_erase[row.id] = bound.id in (row.agent_id, row.project_id)
+    for question, agent_and_project in (await logged_recalls.owners(tx, ids)).items():
+        may_erase[question] = bound.id in agent_and_project
     for memory_id in ids:
-        if not in_scope.get(memory_id, False):
+        if not may_erase.get(memory_id, False):
             raise NotFound(f"memory {id_text(memory_id)} not found")
-    return known is not None
+    return is_repeated
 
 
 def _conditions(given: SubjectInput) -> Conditions:
@@ -519,5 +546,7 @@ def _other_members(call: Call) -> list[MemberView]:
     bound = call.credential.bound
     if bound is None:
         return members
-    project = call.services.access.current.projects.get(bound.project_id or b"")
+    if bound.project_id is None:
+        return []
+    project = call.services.access.current.projects.get(bound.project_id)
     return [each for each in members if project is not None and each.node_id in project.nodes]

@@ -4,6 +4,9 @@ pg_dump supplies the schema. Rows travel in the text form of COPY, which every v
 reads, and the server sorts them, so this process holds one record at a time. Loading is a single
 transaction that creates constraints and triggers last, as pg_restore does. That program does not
 connect itself, since its statements suit neither older servers nor an ordinary role.
+
+In that text form, a row is a line with tabs between its values. Tabs and line breaks within a value
+are escaped, so rows can be split without being parsed.
 """
 
 from __future__ import annotations
@@ -11,10 +14,11 @@ from __future__ import annotations
 import asyncio
 import errno
 import re
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from itertools import groupby
+from operator import itemgetter
 from pathlib import Path
 from typing import IO, Final
 
@@ -44,19 +48,20 @@ SET bytea_output = hex; SET search_path = public; SET work_mem = '32MB'; SET jit
 _DISK_ERRORS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EROFS)
 """Errors of the backup's file; other errors of the system are those of the connection."""
 _COPY: Final = re.compile(rb"COPY (.+?) (?:\((.*)\) )?FROM stdin;\n")
+_END_OF_COPY: Final = b"\\.\n"
 _SETVAL: Final = re.compile(r"^SELECT pg_catalog\.setval\('(.+)', (-?\d+)(?:, (\w+))?\);$", re.M)
-_NAMED: Final = re.compile(r'public\."?([^" ]+)')
+_TABLE_NAME: Final = re.compile(r'public\."?([^" ]+)')
 _ENCODING: Final = re.compile(rb"^SET client_encoding = '(\w+)';$", re.M)
-_ERASED: Final = "erased_memories"
+_ERASED_TABLE: Final = "erased_memories"
 _REMOVE_TRACES: Final = f"""
 DELETE FROM public.recall_log WHERE id IN (
     SELECT l.id FROM public.recall_log l, unnest(l.memory_ids) AS hit
-    WHERE hit IN (SELECT id FROM public.{_ERASED}));
-DELETE FROM public.memory_jobs WHERE target_id IN (SELECT id FROM public.{_ERASED});
-DROP TABLE public.{_ERASED}
+    WHERE hit IN (SELECT id FROM public.{_ERASED_TABLE}));
+DELETE FROM public.memory_jobs WHERE target_id IN (SELECT id FROM public.{_ERASED_TABLE});
+DROP TABLE public.{_ERASED_TABLE}
 """
 """As an erasure does, deletes the searches and jobs of others that name an erased memory."""
-_DELETIONS: Final = "deleted_memories"
+_DELETIONS_TABLE: Final = "deleted_memories"
 """A backup that has this table records the changes of memories by their transaction ids."""
 _BEGIN_STAMPING: Final = """
 CREATE TRIGGER stamp_restored BEFORE INSERT ON public.memories
@@ -66,7 +71,7 @@ FOR EACH ROW EXECUTE FUNCTION public.stamp_change()
 new changes once this server reaches them, and each memory would be indexed a second time."""
 _END_STAMPING: Final = f"""
 DROP TRIGGER stamp_restored ON public.memories;
-DELETE FROM public.{_DELETIONS}
+DELETE FROM public.{_DELETIONS_TABLE}
 """
 """No index needs the former server's deletions, since a restored node rebuilds its indexes."""
 
@@ -84,10 +89,10 @@ class Table(msgspec.Struct, frozen=True):
 class Outline(msgspec.Struct, frozen=True):
     """The first record: everything but the rows."""
 
-    before: str
+    before: str  # the statements that create the tables
     tables: list[Table]
     orphan_removals: list[str]
-    after: str
+    after: str  # the statements for indexes, constraints, triggers and the values of sequences
 
 
 @dataclass(slots=True)
@@ -138,8 +143,7 @@ async def write_tables(
 async def load_dump(target: Target, file: Path, *, is_newer: bool) -> LeftOut:
     """`load_tables` for a file of pg_dump. Raises DumpFailed."""
     sections = [await asyncio.to_thread(_section, file, each) for each in ("pre-data", "post-data")]
-    found = _ENCODING.search(sections[0])
-    encoding = "UTF8" if not found or found[1] == b"SQL_ASCII" else found[1].decode()
+    encoding = _encoding_of(sections[0])
     async with _connection(target) as connection:
         convert = "SELECT convert_from($1, $2)"
         before, after = [await connection.fetchval(convert, each, encoding) for each in sections]
@@ -150,7 +154,8 @@ async def load_dump(target: Target, file: Path, *, is_newer: bool) -> LeftOut:
                     await _set_sequences(connection, line.decode("utf-8", "replace"))
                     continue
                 name, columns = (each.decode("utf-8", "replace") for each in copy.groups(b""))
-                if (table := name.removeprefix("public.").strip('"')) in script.tables:
+                table = name.removeprefix("public.").strip('"')
+                if table in script.tables:
                     await connection.copy_to_table(
                         table,
                         schema_name="public",
@@ -159,7 +164,7 @@ async def load_dump(target: Target, file: Path, *, is_newer: bool) -> LeftOut:
                         encoding=encoding,
                     )
                 else:
-                    async for _ in _copied_rows(data):
+                    async for _ in _copied_rows(data):  # skips a table that is not mnemesh's
                         pass
         await _commit(connection, script)
     return LeftOut(script.left_out)
@@ -175,12 +180,15 @@ async def load_tables(target: Target, reader: SealedReader, *, is_newer: bool) -
     outline = msgspec.msgpack.decode(reader.open(OUTLINE, first) or b"", type=Outline)
     tables = {each.name: each for each in outline.tables}
     async with _connection(target) as connection:
-        after = _SETVAL.sub("", outline.after)
+        after = _SETVAL.sub("", outline.after)  # `_set_sequences` runs those that apply
         script = await _begin(connection, outline.before, after, is_newer=is_newer)
         left_out = LeftOut(script.left_out)
-        await connection.execute(f"SET search_path = public; CREATE TABLE {_ERASED} (id bytea)")
+        await connection.execute(
+            f"SET search_path = public; CREATE TABLE {_ERASED_TABLE} (id bytea)"
+        )
         for record in records:
-            if (table := tables[record.subject]).own_name not in script.tables:
+            table = tables[record.subject]
+            if table.own_name not in script.tables:
                 continue
             rows, erased = _decrypt(record, reader, left_out)
             await connection.copy_to_table(
@@ -190,12 +198,9 @@ async def load_tables(target: Target, reader: SealedReader, *, is_newer: bool) -
                 source=memoryview(rows),
             )
             if erased:
-                await connection.copy_to_table(_ERASED, source=memoryview(erased))
+                await connection.copy_to_table(_ERASED_TABLE, source=memoryview(erased))
         await connection.execute(_REMOVE_TRACES)
-        removals = [x for x in outline.orphan_removals if {*_NAMED.findall(x)} <= script.tables]
-        changed = True
-        while changed:  # rows of one owner can refer to an erased owner's, or to a summary
-            changed = any([_count(await connection.execute(x)) for x in removals])
+        await _remove_orphans(connection, outline, script)
         await _set_sequences(connection, outline.after)
         await _commit(connection, script)
     return left_out
@@ -213,16 +218,33 @@ async def _begin(
         await connection.execute(script.before)
     except asyncpg.InsufficientPrivilegeError:
         raise dump.DumpFailed(missing_rights(server)) from None
-    if _DELETIONS in script.tables:
+    if _DELETIONS_TABLE in script.tables:
         await connection.execute(_BEGIN_STAMPING)
     return script
 
 
 async def _commit(connection: asyncpg.Connection, script: Script) -> None:
     """Create the indexes, constraints and triggers, and end the transaction of a restore."""
-    if _DELETIONS in script.tables:
+    if _DELETIONS_TABLE in script.tables:
         await connection.execute(_END_STAMPING)
     await connection.execute(f"{script.after}\n; COMMIT")
+
+
+async def _remove_orphans(connection: asyncpg.Connection, outline: Outline, script: Script) -> None:
+    """Do what the foreign keys would have done if the rows that are left out had been deleted.
+
+    A row can refer to that of an erased owner, or to a summary, which is not backed up. Removing it
+    can orphan further rows, so the statements are repeated until they change nothing.
+    """
+    statements = [
+        each for each in outline.orphan_removals if set(_TABLE_NAME.findall(each)) <= script.tables
+    ]
+    while True:
+        affected = 0
+        for statement in statements:
+            affected += _affected_rows(await connection.execute(statement))
+        if not affected:
+            return
 
 
 async def _set_sequences(connection: asyncpg.Connection, statements: str) -> None:
@@ -230,6 +252,14 @@ async def _set_sequences(connection: asyncpg.Connection, statements: str) -> Non
     for name, value, is_called in _SETVAL.findall(statements):
         values = {"name": name, "value": int(value), "is_called": is_called != "false"}
         await Tx(connection).execute(SQL.set_sequence, **values)
+
+
+def _encoding_of(script: bytes) -> str:
+    """The encoding that a dump declares, or else UTF-8. SQL_ASCII means that none is known."""
+    declared = _ENCODING.search(script)
+    if declared is None or declared[1] == b"SQL_ASCII":
+        return "UTF8"
+    return declared[1].decode()
 
 
 def _section(file: Path, name: str) -> bytes:
@@ -243,7 +273,7 @@ async def _copied_rows(data: IO[bytes]) -> AsyncIterator[bytes]:
     def read() -> tuple[bytes, bool]:
         rows = bytearray()
         for line in data:
-            if line == b"\\.\n":
+            if line == _END_OF_COPY:
                 break
             rows += line
             if len(rows) >= RECORD_BYTES:
@@ -260,16 +290,17 @@ async def _write_rows(
     connection: asyncpg.Connection, table: Table, writer: SealedWriter, tick: Callable[[], None]
 ) -> None:
     ownership = OWNED.get(table.own_name or "")
+    anonymous = _anonymous_values(table, ownership)
     waiting = bytearray()
 
     def flush() -> None:
-        whole = waiting.rfind(b"\n") + 1
-        lines = [line.partition(b"\t") for line in bytes(waiting[:whole]).split(b"\n")[:-1]]
-        del waiting[:whole]
+        """Write the complete lines as a record, with one piece for each owner."""
+        labelled = [line.partition(b"\t") for line in _take_lines(waiting)]
         pieces = []
-        for label, group in groupby(lines, key=lambda line: line[0]):
+        for label, group in groupby(labelled, key=itemgetter(0)):
             rows = [row for _, _, row in group]
-            pieces.append((label, b"\n".join([*rows, b""]), _remains(table, ownership, rows)))
+            data = b"\n".join([*rows, b""])  # the empty item ends the last line
+            pieces.append((label, data, _remains(table, anonymous, rows)))
         if pieces:
             writer.write(table.name, pieces)
         tick()
@@ -283,8 +314,18 @@ async def _write_rows(
     flush()
 
 
+def _take_lines(buffer: bytearray) -> list[bytes]:
+    """Remove the complete lines from the buffer, and return them without their line breaks."""
+    end = buffer.rfind(b"\n")
+    if end < 0:
+        return []
+    lines = bytes(buffer[:end]).split(b"\n")
+    del buffer[: end + 1]
+    return lines
+
+
 def _rows_query(table: Table, ownership: Ownership | None) -> str:
-    """The rows after the label of their owner."""
+    """A query for the rows, sorted by an added first column: the label of their owner."""
     cleared = ownership.cleared if ownership else ()
     quoted = ['t."{}"'.format(name.replace('"', '""')) for name in table.columns]
     columns = ", ".join(
@@ -299,17 +340,31 @@ def _rows_query(table: Table, ownership: Ownership | None) -> str:
     )
 
 
-def _remains(table: Table, ownership: Ownership | None, rows: list[bytes]) -> bytes:
-    """The ids of memories, the anonymous form of rows that outlast their owner, or nothing."""
+def _anonymous_values(table: Table, ownership: Ownership | None) -> dict[int, bytes]:
+    """The values that make a row anonymous, by the index of their column."""
+    by_name = ownership.anonymous if ownership else {}
+    return {index: by_name[name] for index, name in enumerate(table.columns) if name in by_name}
+
+
+def _remains(table: Table, anonymous: Mapping[int, bytes], rows: list[bytes]) -> bytes:
+    """What a restore gets in place of these rows once their owner's key is destroyed.
+
+    Memories leave their ids, for `_REMOVE_TRACES`. Rows that must outlast their owner leave an
+    anonymous form: a token, for example, stays as a revoked one without a label or a user.
+    """
     if table.name == MEMORIES:
-        place = table.columns.index("id")
-        return b"".join(row.split(b"\t", place + 1)[place] + b"\n" for row in rows)
-    if ownership is None or not ownership.anonymous:
+        id_index = table.columns.index("id")
+        max_splits = id_index + 1  # the columns after the id need not be split
+        return b"".join(row.split(b"\t", max_splits)[id_index] + b"\n" for row in rows)
+    if not anonymous:
         return b""
-    changed = ownership.anonymous
-    return b"".join(
-        b"\t".join(map(changed.get, table.columns, row.split(b"\t"))) + b"\n" for row in rows
-    )
+    lines = []
+    for row in rows:
+        values = row.split(b"\t")
+        for index, replacement in anonymous.items():
+            values[index] = replacement
+        lines.append(b"\t".join(values) + b"\n")
+    return b"".join(lines)
 
 
 def _decrypt(record: Record, reader: SealedReader, left_out: LeftOut) -> tuple[bytes, bytes]:
@@ -329,7 +384,8 @@ def _decrypt(record: Record, reader: SealedReader, left_out: LeftOut) -> tuple[b
     return b"".join(rows), b"".join(erased)
 
 
-def _count(status: str) -> int:
+def _affected_rows(status: str) -> int:
+    """The number in a command's status, such as "DELETE 3"."""
     return int(status.rpartition(" ")[2])
 
 

@@ -1,11 +1,12 @@
 """Serves one connection of the agent port, the binary protocol for agents.
 
 Requests run concurrently, each with a deadline, and replies are sent in any order. The remembers
-in one read of the socket share a commit. A single read runs in the task that has received it; if it
-has to wait, a new task goes on receiving. Writes start a turn later, so that those of a client that
-has hung up meanwhile are dropped.
-The node stops reading while more than `backlog_bytes` of replies are unsent. It closes the
-connection when a write takes longer than `send_s` or a message violates the protocol.
+that are received together share a commit. A read-only request that arrives alone runs in the task
+that has received it; if it has to wait, a new task goes on receiving. Writes start one turn of the
+event loop later, so that those of a client that has hung up meanwhile are dropped.
+
+The node stops receiving while more than `backlog_bytes` of replies are unsent. It closes the
+connection when sending takes longer than `send_s` or a message violates the protocol.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ from node.search.operations.recall import recall
 from node.search.query import now_ms
 from node.services import Services
 from storage.errors import MnemeshError, NotFound, ScopeErased
-from storage.model import AgentId, AgentProfile, id_text
+from storage.model import AgentId, AgentProfile, Hlc, id_text
 from storage.users import GENERAL
 
 log = logging.getLogger(__name__)
@@ -52,10 +53,16 @@ WRITE_BYTES: Final = 256 * 1024
 """Approximate maximum bytes per socket write, which may take `send_s`."""
 CLOSE_S: Final = 1.0
 """Seconds allowed for sending the reason before the connection is closed."""
+NO_REQUEST: Final = 0
+"""The request id of a failure that ends the whole connection."""
 
 Work: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
-Sender: TypeAlias = AgentProfile | MnemeshError
-"""The agent of a request, or why it has none. Operations that need no agent still run."""
+AgentOrError: TypeAlias = AgentProfile | MnemeshError
+"""The agent that a request acts as, or the error to raise once it asks for that agent.
+
+The error is passed on as a value because some operations never ask. A client whose agent was erased
+can thus still follow the erasure, while its recalls fail.
+"""
 
 
 class DeadlineExceeded(MnemeshError):
@@ -94,13 +101,14 @@ class AgentSession:
         self.is_greeted = False
         """Whether the hello was accepted."""
         self._wanted_agent: str | None = None  # as the hello names it
-        self._agent_id = b""
+        self._agent_id = b""  # empty until the connection is bound to an agent
         self._version = messages.VERSION
         self._buffer = FrameBuffer(messages.MAX_HELLO)
         self._sending = trio.Lock()
         self._unsent_bytes = 0
         self._drained = trio.lowlevel.ParkingLot()
         self._free_slots = trio.Semaphore(settings.in_flight)
+        """Each request except a watch holds a slot until its reply is sent."""
         self._running: dict[int, trio.CancelScope | GroupedRemember] = {}
         self._windows: dict[int, DeliveryWindow] = {}
 
@@ -108,19 +116,21 @@ class AgentSession:
         """Serve until the client disconnects or violates the protocol. Raises only Cancelled."""
         try:
             async with trio.open_nursery() as nursery:
-                await self._read(nursery)
+                await self._receive(nursery)
         except* (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
             log.debug("an agent disconnected or stalled")
 
-    async def _read(self, nursery: trio.Nursery) -> None:
-        """Read requests until another task does, or else end the connection."""
+    async def _receive(self, nursery: trio.Nursery) -> None:
+        """Receive requests until another task takes over, or else end the connection."""
         try:
             frames = [] if self.is_greeted else await self._handshake()
-            if frames is not None and await self._serve(nursery, frames):
-                return
+            if frames is not None:
+                has_handed_over = await self._serve(nursery, frames)
+                if has_handed_over:
+                    return
         except (MnemeshError, ProtocolError) as error:
             with trio.move_on_after(CLOSE_S):  # cancelling first could truncate a reply
-                await self._send(encode(views.failed(0, error)))
+                await self._send(encode(views.failed(NO_REQUEST, error)))
         nursery.cancel_scope.cancel()
 
     # --- handshake -------------------------------------------------------------------------
@@ -164,7 +174,7 @@ class AgentSession:
         """
         return self._wanted_agent is None or isinstance(reason, ScopeErased)
 
-    def _welcome(self, agent: Sender) -> messages.Welcome:
+    def _welcome(self, agent: AgentOrError) -> messages.Welcome:
         name = agent.name if isinstance(agent, AgentProfile) else ""
         context = self._services.search
         node = self._services.local
@@ -180,7 +190,7 @@ class AgentSession:
         header = None if token is None else f"Bearer {token}"
         return self._authority.identify(header, self._peer)
 
-    async def _look_up(self, name: str | None) -> Sender:
+    async def _look_up(self, name: str | None) -> AgentOrError:
         """The agent with this name or id; None is that of the credential, or the node's own."""
         try:
             agent: AgentProfile = await self._call(connect, None).run(ConnectInput(agent_id=name))
@@ -188,14 +198,14 @@ class AgentSession:
             return error
         return agent
 
-    async def _bind(self) -> Sender:
+    async def _bind(self) -> AgentOrError:
         """Bind the connection to the agent that its hello names."""
         agent = await self._look_up(self._wanted_agent)
         if isinstance(agent, AgentProfile):
             self._agent_id = agent.id
         return agent
 
-    async def _own_agent(self) -> Sender:
+    async def _own_agent(self) -> AgentOrError:
         """The connection's agent as it is now; when that is gone, a new one of the same name.
 
         Raises when the credential is no longer valid, or no longer covers the agent.
@@ -205,10 +215,12 @@ class AgentSession:
         except NotFound as gone:
             successor = await self._bind()
             had_agent = bool(self._agent_id)
-            return gone if had_agent and isinstance(successor, MnemeshError) else successor
+            if had_agent and isinstance(successor, MnemeshError):
+                return gone
+            return successor
 
     def _call(
-        self, operation: Operation[Any, Any], agent: Sender | None, seen: int | None = None
+        self, operation: Operation[Any, Any], agent: AgentOrError | None, seen: Hlc | None = None
     ) -> Call:
         chosen = agent.users if isinstance(agent, AgentProfile) else GENERAL
         return Call(
@@ -223,7 +235,7 @@ class AgentSession:
 
     def _for_users(
         self, agent: AgentProfile, users: Users, request: messages.NumberedRequest
-    ) -> tuple[Sender, messages.NumberedRequest]:
+    ) -> tuple[AgentOrError, messages.NumberedRequest]:
         """The agent as it acts for these users, or why it cannot, and the request to run."""
         try:
             call = self._call(recall, agent).for_user(
@@ -244,26 +256,33 @@ class AgentSession:
     # --- requests ----------------------------------------------------------------------------
 
     async def _serve(self, nursery: trio.Nursery, frames: list[bytes]) -> bool:
-        """Returns whether another task has taken over the reading."""
+        """Run `frames` and those that follow; returns whether another task has taken over.
+
+        A frame that has begun must be complete within `frame_s`. Between frames, a connection
+        without running requests ends after `idle_s`.
+        """
         frame_began = trio.current_time()
-        hand_over = partial(nursery.start_soon, self._read, nursery)
+        hand_over = partial(nursery.start_soon, self._receive, nursery)
         while True:
             if frames:
                 work = await self._dispatch(nursery, frames)
-                if work and await no_wait.run(work(), hand_over):
-                    return True
+                if work is not None:
+                    has_handed_over = await no_wait.run(work(), before_waiting=hand_over)
+                    if has_handed_over:
+                        return True
                 frame_began = trio.current_time()
             while self._unsent_bytes > self._settings.backlog_bytes:
                 paused = trio.current_time()
                 await self._drained.park()
-                frame_began += trio.current_time() - paused
+                frame_began += trio.current_time() - paused  # the node's own pause does not count
             deadline = (
                 frame_began + self._settings.frame_s
                 if self._buffer.unfinished
                 else trio.current_time() + self._settings.idle_s
             )
             with trio.move_on_at(deadline) as waiting:
-                if self._running:  # whose client may have hung up already
+                if self._running:
+                    # This tries the socket at once, and so notices a hang-up before a write starts.
                     data = await self._stream.receive_some(READ_BYTES)
                 else:
                     data = await no_wait.receive(self._stream, READ_BYTES)
@@ -281,7 +300,10 @@ class AgentSession:
             frames = self._buffer.feed(data)
 
     async def _dispatch(self, nursery: trio.Nursery, frames: Sequence[bytes]) -> Work | None:
-        """Start the requests received in one socket read, or return the work of a lone read."""
+        """Start the requests that were received together.
+
+        A lone read-only request is not started. Its work is returned, and the caller must run it.
+        """
         own = await self._own_agent()
         group: RememberGroup | None = None
         for body in frames:
@@ -289,14 +311,15 @@ class AgentSession:
             if isinstance(request, messages.Control):
                 self._control(request)
                 continue
-            sender = own if agent_id is None else await self._look_up(id_text(agent_id))
-            agent = sender
-            if users is not None and isinstance(sender, AgentProfile):
-                agent, request = self._for_users(sender, users, request)
-            may_need_no_agent = isinstance(request, messages.Invoke | messages.Ping) and not users
-            if isinstance(agent, MnemeshError) and not may_need_no_agent:
+            named = own if agent_id is None else await self._look_up(id_text(agent_id))
+            agent = named
+            if users is not None and isinstance(named, AgentProfile):
+                agent, request = self._for_users(named, users, request)
+            if isinstance(agent, MnemeshError) and _needs_agent(request, users):
                 await self._send(encode(views.failed(request.id, agent)))
-            elif _is_plain_remember(request) and agent == sender:
+            elif _is_plain_remember(request) and agent == named:
+                # A group is one call, with one agent and one time. Only the drafts name its users,
+                # so a remember for which `_for_users` has changed the agent runs alone.
                 if group is not None and (group.agent, group.seen) != (agent, seen):
                     self._start_group(nursery, group)
                     group = None
@@ -304,7 +327,8 @@ class AgentSession:
             else:
                 self._start_group(nursery, group)
                 group = None
-                if (work := await self._admit(nursery, agent, request, len(body), seen)) is None:
+                work = await self._admit(nursery, agent, request, len(body), seen)
+                if work is None:
                     continue
                 if len(frames) == 1 and _only_reads(request):
                     return work
@@ -315,10 +339,10 @@ class AgentSession:
     async def _admit(
         self,
         nursery: trio.Nursery,
-        agent: Sender,
+        agent: AgentOrError,
         request: messages.NumberedRequest,
         size: int,
-        seen: int | None,
+        seen: Hlc | None,
     ) -> Work | None:
         """The work of a request, once it has a slot; None if it is refused."""
         self._check_unused(request.id)
@@ -347,10 +371,10 @@ class AgentSession:
         self,
         nursery: trio.Nursery,
         group: RememberGroup | None,
-        agent: Sender,
+        agent: AgentOrError,
         request: messages.Remember,
         size: int,
-        seen: int | None,
+        seen: Hlc | None,
     ) -> RememberGroup:
         """Add a remember to `group`, or to a new one; returns that group.
 
@@ -390,17 +414,17 @@ class AgentSession:
     async def _run_request(
         self,
         nursery: trio.Nursery,
-        agent: Sender,
+        agent: AgentOrError,
         request: messages.NumberedRequest,
         size: int,
-        seen: int | None,
+        seen: Hlc | None,
         scope: trio.CancelScope,
     ) -> None:
         """Authorize and run one request, and send its reply."""
         reply: messages.Reply | None = None
         with scope:
             if not _only_reads(request):
-                await trio.lowlevel.checkpoint()
+                await trio.lowlevel.checkpoint()  # lets a hang-up cancel the write
             if isinstance(request, messages.Invoke):
                 reply = await self._invoke(nursery, agent, request, size, seen)
             else:
@@ -414,7 +438,7 @@ class AgentSession:
         """Authorize and store a group, and send its replies. Runs in its own task."""
         replies: Sequence[GroupReply] = ()
         with group.scope:
-            await trio.lowlevel.checkpoint()
+            await trio.lowlevel.checkpoint()  # lets a hang-up cancel the write
             replies = await self._replies(group)
         for request in group.requests:
             del self._running[request.id]
@@ -435,7 +459,7 @@ class AgentSession:
     async def _watch(
         self,
         nursery: trio.Nursery,
-        agent: Sender,
+        agent: AgentOrError,
         request: messages.Watch,
         scope: trio.CancelScope,
     ) -> None:
@@ -461,7 +485,7 @@ class AgentSession:
             await self._send(encode(reply))
 
     async def _reply(
-        self, agent: Sender, request: messages.NumberedRequest, size: int, seen: int | None
+        self, agent: AgentOrError, request: messages.NumberedRequest, size: int, seen: Hlc | None
     ) -> messages.Reply:
         try:
             row = MESSAGES[type(request)]
@@ -479,10 +503,10 @@ class AgentSession:
     async def _invoke(
         self,
         nursery: trio.Nursery,
-        agent: Sender,
+        agent: AgentOrError,
         request: messages.Invoke,
         size: int,
-        seen: int | None,
+        seen: Hlc | None,
     ) -> messages.Reply:
         """As over HTTP there is no deadline, since an export or a sweep may take minutes."""
         try:
@@ -510,8 +534,10 @@ class AgentSession:
 
         May be cancelled only together with the connection, since that can truncate a frame.
         """
-        if not (self._unsent_bytes or (data := no_wait.send(self._stream, data))):
-            return
+        if not self._unsent_bytes:  # otherwise it could cut into a frame that is partly sent
+            data = no_wait.send(self._stream, data)
+            if not data:
+                return
         self._unsent_bytes += len(data)
         try:
             self._sending.acquire_nowait()  # `acquire` would let other tasks run first
@@ -525,6 +551,15 @@ class AgentSession:
             self._sending.release()
         if self._drained and self._unsent_bytes <= self._settings.backlog_bytes:
             self._drained.unpark_all()
+
+
+def _needs_agent(request: messages.NumberedRequest, users: Users | None) -> bool:
+    """Whether a request is refused at once without an agent.
+
+    An invoked operation decides that itself, unless it is for users: the agent carries those, so it
+    would run without being limited to them.
+    """
+    return users is not None or not isinstance(request, messages.Invoke | messages.Ping)
 
 
 def _is_plain_remember(request: messages.NumberedRequest) -> TypeGuard[messages.Remember]:

@@ -145,7 +145,9 @@ class ReaderSession(AgentSession):
             if isinstance(request, messages.Control):
                 continue
             if place is not Place.ACTIVE and await self._follower.is_current():
-                await super()._dispatch(nursery, [body])
+                work = await super()._dispatch(nursery, [body])
+                if work is not None:
+                    nursery.start_soon(work)
             else:
                 await self._send(encode(views.failed(request.id, error)))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
 import os
@@ -19,7 +20,7 @@ import httpx
 import psutil
 import pytest
 
-from mnemesh import BlockingClient, Refused
+from mnemesh import AsyncClient, BlockingClient, Refused
 from mnemesh.client.watching import MAX_WAIT_S
 from ops.mesh.api import Api, ApiError
 from ops.mesh.mesh_run import wait_until
@@ -67,6 +68,13 @@ def own_hits(node: Node, agent: str, query: str) -> list[str]:
 
     until(is_answered, "a recall that the reader answers")
     return sorted(found)
+
+
+async def mesh_hits(node: Node, agent: str, query: str) -> list[str]:
+    """The hits of a recall over the agent port that a reader first tries to pass on."""
+    async with asyncio.timeout(START_S), AsyncClient(node.workspace, agent=agent) as client:
+        answer = await client.recall(query, reach="mesh")
+    return [each.content for each in answer.hits]
 
 
 def certificate_of(node: Node, agent: str) -> Any:
@@ -203,6 +211,7 @@ def test_a_reader_on_a_replica_returns_nothing_that_was_deleted() -> None:
         # Recalls go on without the active node, without the primary, and after a promotion.
         active.kill()
         assert status_of(lambda: reader.api.remember("bob", None, "Lost")) == 503
+        assert "The kettle of bob is red." in asyncio.run(mesh_hits(reader, "bob", "kettle"))
         primary.kill()
         assert "The kettle of bob is red." in own_hits(reader, "bob", "kettle")
         replica.configure(synchronous_standby_names="")

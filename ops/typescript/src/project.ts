@@ -22,7 +22,12 @@ export interface InviteOptions extends CallOptions {
 export type ProjectErasureOptions = CallOptions &
   Omit<types.EraseUserFields, "user_id" | "agent_id" | "project" | "all_agents">;
 
-/** A team of agents that share their memories; `project` and `join` return it. */
+/**
+ * A team of agents that share their memories; `project` and `join` return it.
+ *
+ * A client returns projects, and a project returns clients. This class only passes on what `clientOf` creates, so it
+ * takes the client's type as a parameter and need not import `client.ts`.
+ */
 export class Project<Client> {
   readonly name: string;
   /** A UUID, the same on every node. */
@@ -47,6 +52,7 @@ export class Project<Client> {
     for (const each in others) throw new InvalidArgument(`unknown option: ${each}`);
     const known = await unlessAbsent(this.#api.getAgent({ name }, { signal }));
     if (known && this.#isReady(known, description)) return this.#clientOf(known.id);
+    // An agent with the policy "group" reads its colleagues already, and keeps that policy.
     const read_policy = known?.read_policy === "group" ? undefined : "shared";
     const fields = { name: known?.name ?? name, description, project: this.id, read_policy } as const;
     return this.#clientOf((await this.#api.putAgent(fields, { signal })).id);
@@ -80,7 +86,8 @@ export class Project<Client> {
       throw new Refused(409, { error, code: "conflict" });
     }
     const readsColleagues = agent.project_id === this.id && agent.read_policy !== "isolated";
-    return readsColleagues && (description ?? agent.description) === agent.description;
+    const keepsDescription = (description ?? agent.description) === agent.description;
+    return readsColleagues && keepsDescription;
   }
 }
 

@@ -4,7 +4,7 @@ import { actingUser } from "./conversation.js";
 import { InvalidArgument } from "./errors.js";
 import { ROUTES, WATCH_ROUTE } from "./generated/routes.js";
 import type * as types from "./generated/types.js";
-import { Project as ProjectOf, unlessAbsent } from "./project.js";
+import { Project as GenericProject, unlessAbsent } from "./project.js";
 import { type CallOptions, type Fields, present, request, type Route } from "./request.js";
 import { type Target, Transport } from "./transport.js";
 import { type Delivery, type RemovalNotice, Watch, type WatchOptions } from "./watch.js";
@@ -31,8 +31,8 @@ export type Options<T, Taken extends keyof T = never> = Omit<T, Taken> & CallOpt
 export type Prompt = string | readonly (string | object)[] | null;
 
 /** A team of agents that share their memories; `project` and `join` return it. */
-export type Project = ProjectOf<Mnemesh>;
-export const Project = ProjectOf<Mnemesh>;
+export type Project = GenericProject<Mnemesh>;
+export const Project = GenericProject<Mnemesh>;
 
 /** The client of a node, for one agent. It needs no closing, and calls may run concurrently. */
 export class Mnemesh {
@@ -69,9 +69,11 @@ export class Mnemesh {
       throw new InvalidArgument("userId: expected a text that is not empty");
     }
     this.#checkUser({ user_id: userId });
-    actingUser({ user_id: userId });
+    actingUser({ user_id: userId }); // throws if the current conversation is that of another user
     const bound = this.#copy();
-    bound.#user = { user_id: userId, include_general: include_general && (this.#user?.include_general ?? true) };
+    // Binding a client again must not let it see more.
+    const seesGeneral = this.#user?.include_general ?? true;
+    bound.#user = { user_id: userId, include_general: include_general && seesGeneral };
     return bound;
   }
 
@@ -221,26 +223,39 @@ export class Mnemesh {
       throw new InvalidArgument(`${name} takes its fields as one object`);
     }
     const fields = present(given);
-    const agent = this.#agent;
-    const isWider = fields.all_agents || (route.agentOrProject && fields.project);
-    if (agent !== undefined && route.context.includes("agent_id") && !isWider) fields.agent_id ??= agent;
-    if (agent !== undefined && Array.isArray(fields.lines)) {
-      fields.lines = fields.lines.map((line) => ({ ...line, agent_id: line?.agent_id ?? agent }));
-    }
-    if (this.#user !== undefined) {
-      if (!route.forUsers) throw new InvalidArgument(`${name} cannot be called for a user`);
-      this.#checkUser(fields);
-      if (route.context.includes("user_id")) fields.user_id = this.#user.user_id;
-      if (route.context.includes("include_general") && !this.#user.include_general) fields.include_general = false;
-    }
+    this.#addAgent(route, fields);
+    this.#addBoundUser(name, route, fields);
     if (route.context.includes("user_id")) return present({ ...fields, user_id: actingUser(fields) });
     if (Array.isArray(fields.lines)) fields.lines = fields.lines.map(lineInConversation);
     return fields;
   }
 
+  /** Makes this client's agent the default of a call, and of each line of an import. */
+  #addAgent(route: Route, fields: Fields): void {
+    const agent = this.#agent;
+    if (agent === undefined) return;
+    const isForManyAgents = fields.all_agents || (route.agentOrProject && fields.project);
+    if (route.context.includes("agent_id") && !isForManyAgents) fields.agent_id ??= agent;
+    if (Array.isArray(fields.lines)) {
+      fields.lines = fields.lines.map((line) => ({ ...line, agent_id: line?.agent_id ?? agent }));
+    }
+  }
+
+  /** Limits a call to the user from `forUser`, and throws if that is not possible. */
+  #addBoundUser(name: string, route: Route, fields: Fields): void {
+    const user = this.#user;
+    if (user === undefined) return;
+    if (!route.forUsers) throw new InvalidArgument(`${name} cannot be called for a user`);
+    this.#checkUser(fields);
+    if (route.context.includes("user_id")) fields.user_id = user.user_id;
+    if (route.context.includes("include_general") && !user.include_general) fields.include_general = false;
+  }
+
   #checkUser({ user_id, all_users }: Fields): void {
     const own = this.#user?.user_id;
-    if (own !== undefined && (all_users || (user_id ?? own) !== own)) {
+    if (own === undefined) return;
+    const named = user_id ?? own;
+    if (all_users || named !== own) {
       throw new InvalidArgument("this client is bound to one user, and cannot act for another");
     }
   }
@@ -253,7 +268,8 @@ function locator(options: ClientOptions): () => Target {
     throw new InvalidArgument("url and workspace cannot be combined");
   }
   const token = (options.token ?? environment("MNEMESH_TOKEN"))?.trim();
-  if (token !== undefined && !/^[!-~]+$/.test(token)) {
+  const visibleAscii = /^[!-~]+$/;
+  if (token !== undefined && !visibleAscii.test(token)) {
     throw new InvalidArgument("token: it is empty or contains invalid characters");
   }
   const url = options.url ?? (workspace === undefined ? environment("MNEMESH_URL") : undefined);
@@ -261,7 +277,7 @@ function locator(options: ClientOptions): () => Target {
     const find = workspaceNode(workspace);
     return () => ({ ...find(), ...present({ token }) });
   }
-  const urls = String(url).split(",").map(baseUrl);
+  const urls = String(url).split(",").map(baseUrl); // `String` joins an array with commas
   return () => ({ urls, token });
 }
 
@@ -289,7 +305,11 @@ function lineInConversation(line: Fields | null): Fields | null {
 /** The user's words in a prompt. Pictures and files stay here, since they would not be searched for. */
 function promptText(prompt: Prompt): string {
   if (!Array.isArray(prompt)) return (prompt as string | null) ?? "";
-  const texts = prompt.map((part) => (typeof part === "string" ? part : /text$/.test(part?.type ?? "text") && part?.text));
+  const texts = prompt.map((part) => {
+    if (typeof part === "string") return part;
+    const isText = /text$/.test(part?.type ?? "text"); // such as "text", "input_text" or "output_text"
+    return isText ? part?.text : undefined;
+  });
   return texts.filter((text) => typeof text === "string").join("\n\n");
 }
 

@@ -49,8 +49,6 @@ class AgentDirectory:
         workspace: Workspace,
         own_name: Callable[[], str],
     ) -> None:
-        self.name_changes = 0
-        """Incremented whenever a result of `label` may have changed."""
         self.roster = Roster()
         """The names of the members; the composition root replaces it with that of the mesh."""
         self._node = node
@@ -74,11 +72,9 @@ class AgentDirectory:
             self._retired[agent.id] = agent
             self._unlist(agent.id)
             return
-        if agent.id not in self._by_id:
-            self.name_changes += 1
-            if self._moved:  # the agent may have moved back
-                self._moved -= self._handles(agent)
-                self._leaving.pop(agent.id, None)
+        if agent.id not in self._by_id and self._moved:  # the agent may have moved back
+            self._moved -= self._handles(agent)
+            self._leaving.pop(agent.id, None)
         self._by_id[agent.id] = agent
         key = name_key(agent.name)
         if self._by_name.setdefault(key, agent).id == agent.id:
@@ -126,8 +122,7 @@ class AgentDirectory:
 
     def _drop(self, agent_id: AgentId) -> None:
         self._unlist(agent_id)
-        if self._retired.pop(agent_id, None) is not None:
-            self.name_changes += 1
+        self._retired.pop(agent_id, None)
 
     def _unlist(self, agent_id: AgentId) -> None:
         if self._by_id.pop(agent_id, None) is None:
@@ -135,7 +130,6 @@ class AgentDirectory:
         self._by_name = {
             name: other for name, other in self._by_name.items() if other.id != agent_id
         }
-        self.name_changes += 1
 
     async def erase(self, agent_id: AgentId) -> None:
         """`remove` for an agent whose erasure has started; a thread moves the files."""

@@ -162,7 +162,6 @@ class Mirror:
         if "access" in stale:
             await services.access.reload(db)
             await load_records(db, services.agents.roster, services.access.current)
-            services.agents.name_changes += 1
         if "agents" in stale:
             await services.registry.read()
         if "graphs" in stale:

@@ -22,7 +22,7 @@ COPY constraints.txt ./
 # here is the baseline of the platform: x86-64 with SSE2, or ARMv8-A. For faster searches on machines
 # that all have AVX2, build with `--build-arg MARCH=x86-64-v3`.
 ARG MARCH=
-RUN HNSWLIB_NO_NATIVE=1 CPPFLAGS="${MARCH:+-march=$MARCH}" pip install --requirement constraints.txt
+RUN HNSWLIB_NO_NATIVE=1 CPPFLAGS="${MARCH:+-march=$MARCH}" pip install --no-deps --requirement constraints.txt
 COPY pyproject.toml hatch_build.py README.md ./
 COPY storage storage
 COPY erasure erasure

@@ -208,6 +208,16 @@ def test_every_dependency_is_pinned(file: str, wanted: list[str]) -> None:
     assert missing == [], "run `ops/dev pin`"
 
 
+def test_the_pins_are_installed_without_resolving_their_dependencies() -> None:
+    """pip before 23.3 ignores the pin of `pyjwt` for `pyjwt[crypto]`, and fails on a newer one."""
+    files = [ROOT / "README.md", ROOT / "ops/Dockerfile", *ROOT.glob("ops/systemd/*")]
+    files += ROOT.glob("docs/**/*.md")
+    text = "".join(file.read_text("utf-8") for file in files)
+    commands = re.findall(r"pip (?:install|wheel) [^&\n]*constraints\.txt", text)
+    assert commands
+    assert [each for each in commands if "--no-deps" not in each] == []
+
+
 def test_install_hints_name_what_the_extras_need() -> None:
     """mnemesh is not on PyPI, so `pip install 'mnemesh[a2a]'` fails."""
     (needed,) = PROJECT["optional-dependencies"]["a2a"]
@@ -220,7 +230,7 @@ def test_install_hints_name_what_the_extras_need() -> None:
 def test_the_image_does_not_depend_on_the_processor_that_built_it() -> None:
     """Without this variable hnswlib compiles with `-march=native`."""
     lines = (ROOT / "ops" / "Dockerfile").read_text("utf-8").splitlines()
-    (building,) = [line for line in lines if "pip install --requirement" in line]
+    (building,) = [line for line in lines if "--requirement constraints.txt" in line]
     assert "HNSWLIB_NO_NATIVE=1 " in building
     assert "ARG MARCH=" in lines
 

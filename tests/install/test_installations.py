@@ -48,6 +48,10 @@ def venv(clone: Path) -> Path:
     return clone / "venv"
 
 
+def test_the_readme_installs_every_dependency(venv: Path) -> None:
+    assert "No broken requirements" in shell("bin/pip check", venv)
+
+
 @pytest.mark.parametrize("place", ["inside", "outside"])
 def test_the_readme_team_and_chat_run(clone: Path, venv: Path, tmp_path: Path, place: str) -> None:
     assert_examples_run(clone, venv, clone if place == "inside" else tmp_path)

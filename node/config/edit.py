@@ -47,5 +47,7 @@ def _with_key(text: str, section: str, key: str, value: str) -> str:
     if body.flow_style:
         at = body.start_mark.index + 1
         return f"{text[:at]}{key}: {value}, {text[at:]}"
-    first = body.value[0][0].start_mark
-    return f"{text[: first.index]}{key}: {value}\n{' ' * first.column}{text[first.index :]}"
+    # Directly below the section's name, the new key separates no other key from its comment.
+    at = text.index("\n", name.end_mark.index) + 1
+    indent = " " * body.value[0][0].start_mark.column
+    return f"{text[:at]}{indent}{key}: {value}\n{text[at:]}"

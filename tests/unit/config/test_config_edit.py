@@ -35,6 +35,13 @@ def test_keys_are_set_and_comments_stay(tmp_path: Path, text: str) -> None:
     assert "# kept" in changed
 
 
+def test_a_new_key_leaves_a_comment_with_the_key_that_it_describes(tmp_path: Path) -> None:
+    described = "  # How many copies are kept.\n  keep_all: 5\n"
+    (tmp_path / "agent.yaml").write_text(f"gossip:  # the mesh\n{described}")
+    changed = with_keys(tmp_path / "agent.yaml", "gossip", {"listen": "a:1"}).decode()
+    assert changed == f'gossip:  # the mesh\n  listen: "a:1"\n{described}'
+
+
 def test_a_layout_that_cannot_be_extended_is_left_to_the_user(tmp_path: Path) -> None:
     (tmp_path / "agent.yaml").write_text('{"version": 1}')
     with pytest.raises(Conflict, match=r"set gossip\.listen and gossip\.name"):

@@ -52,7 +52,7 @@ ONLY_EVIDENCE: Final = " The evidence is not complete yet."
 def summarise(documents: Crosscheck) -> Summary:
     """The summary of documents that were checked, and do not contradict each other."""
     summary = Summary()
-    for describe in (_deletion, _other_nodes, _holds, _files, _backups):
+    for describe in (_deletion, _deletion_elsewhere, _other_nodes, _holds, _files, _backups):
         describe(documents, summary)
     is_unfinished = bool(summary.left)
     has_lost_nodes = count_lost_nodes(documents) > 0
@@ -99,7 +99,7 @@ def counted(number: int, noun: str) -> str:
 
 def _deletion(documents: Crosscheck, summary: Summary) -> None:
     stated = documents.certificate.predicate
-    gone = sum(tier["n"] for tier in stated["tiers"].values())
+    gone = _count_deleted(documents.certificate)
     searched = (
         f"On {stated['completed_at'][:10]}, the node (server) that took the request searched for "
         f"{SCOPES[stated['scope']['kind']]}"
@@ -118,6 +118,15 @@ def _deletion(documents: Crosscheck, summary: Summary) -> None:
         summary.done.append(f"{searched}. It found nothing that it could delete.")
 
 
+def _deletion_elsewhere(documents: Crosscheck, summary: Summary) -> None:
+    finders = [each for each in documents.receipts.values() if each.counts_records]
+    counts = [count for count in map(_count_deleted, finders) if count]
+    if counts:
+        others = counted(len(counts), "other node")
+        records = counted(sum(counts), "record")
+        summary.done.append(f"{others} found such data, and deleted {records}.")
+
+
 def _other_nodes(documents: Crosscheck, summary: Summary) -> None:
     if not _waits_for_nodes(documents):
         if documents.receipts:
@@ -126,10 +135,15 @@ def _other_nodes(documents: Crosscheck, summary: Summary) -> None:
         elif not documents.certificate.predicate["recipients"]["n"]:
             summary.done.append("No other node had to be asked.")
     else:
-        summary.left.append("Not every other node has confirmed the erasure, so copies may remain.")
+        # A peer lacks the receipts of the other peers, even if all of them have answered.
+        summary.left.append(
+            "The documents do not show that every other node has confirmed the erasure, so copies "
+            "may remain."
+        )
         summary.next.append(
-            f"Start the nodes that `mnemesh erasure status {_id(documents)}` waits for; they then "
-            "erase their copies. Revoke a node that is gone for good."
+            f"Run `mnemesh erasure status {_id(documents)}` on the node that took the request; "
+            "only that node gets every receipt. Start any node that it waits for, which then "
+            "erases its copies. Revoke a node that is gone for good."
         )
 
 
@@ -268,6 +282,11 @@ def _evidence(documents: Crosscheck, summary: Summary) -> None:
             else f"Export the evidence with {export}, and have a person outside the node's "
             "operation sign it with `mnemesh ledger witness`."
         )
+
+
+def _count_deleted(document: SignedDocument) -> int:
+    """The number of records that a certificate or receipt states as deleted."""
+    return sum(tier["n"] for tier in document.predicate["tiers"].values())
 
 
 def _has_found(chain: list[SignedDocument]) -> bool:

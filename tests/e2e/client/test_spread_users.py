@@ -235,6 +235,26 @@ def test_a_node_that_is_down_stops_only_its_users_and_erases_later(server, nodes
     assert stored(server, served).keys() == {"b"}
 
 
+def test_the_summary_of_an_erasure_says_what_the_users_node_deleted(server, nodes, guide):
+    user_id = user_on("b", "elsewhere")
+
+    async def main():
+        async with application(server, nodes) as app:
+            await guide.chat(app.shards, user_id, "chat", "Are returns free?")
+            return await app.shards.erase(user_id, await app.agents["a"].project("shop"))
+
+    def status_on(name):
+        printed = nodes[name].command("erasure", "status", erasure_id).stdout
+        return " ".join(printed.split())
+
+    erasure_id = asyncio.run(main()).erasure_id
+    wait_until(lambda: "2 other nodes confirmed" in status_on("a"), WAIT_S, "the receipts")
+    assert re.search(r"1 other node found such data, and deleted [1-9]\d* records", status_on("a"))
+    advice = f"Run `mnemesh erasure status {erasure_id}` on the node that took the request"
+    assert advice not in status_on("a")
+    wait_until(lambda: advice in status_on("b"), WAIT_S, "the certificate on the user's node")
+
+
 def test_an_erasure_reaches_a_user_who_moved_before_its_notice_came(server, nodes, guide):
     user_id = user_on("b", "leaving")
 

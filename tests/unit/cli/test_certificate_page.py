@@ -39,7 +39,7 @@ def test_the_page_lists_what_is_pending(tmp_path: Path) -> None:
     page = page_of(Folder(tmp_path).keep("cert.json", "keys.json"))
     for text in (
         "The erasure is not finished yet.",
-        "Not every other node has confirmed the erasure",
+        "The documents do not show that every other node has confirmed the erasure",
         "Traces of the deleted records remain in the database files of 1 node",
         "A legal hold keeps",
         "1 held records: hold LH-7",

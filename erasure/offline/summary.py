@@ -13,7 +13,7 @@ from typing import Any, Final
 from erasure.offline.crosscheck import Crosscheck, SignedDocument
 from erasure.offline.glossary import EXACT_IDS
 from erasure.offline.report import Outcome, PendingKind, Summary
-from erasure.offline.schema import FENCE, OTHER_BACKUPS, AddendumKind, RecipientStatus
+from erasure.offline.schema import FENCE, OTHER_BACKUPS, AddendumKind, Doc, RecipientStatus
 
 SCOPES: Final = {
     "agent": "the data of an agent",
@@ -39,6 +39,14 @@ TERMS: Final = {
     "tombstones stable": "Kept until no old copy can arrive any more",
     "release": "Kept until the legal hold is released",
 }
+LATER_DELETIONS: Final = {
+    AddendumKind.HOLD_RELEASE: "After the release of a legal hold, {nodes} deleted {records}.",
+    AddendumKind.SUPPLEMENT: "In a later search, {nodes} found such data and deleted {records}.",
+    AddendumKind.RESTORE_REPLAY: (
+        "After a database was restored, {nodes} repeated the erasure and deleted {records}."
+    ),
+}
+"""The kinds of addenda that state deleted records, each with its sentence."""
 HEADLINES: Final = {
     Outcome.UNFINISHED: "The erasure is not finished yet.",
     Outcome.ERASED: "The data is erased from every place that the certificate covers.",
@@ -52,7 +60,15 @@ ONLY_EVIDENCE: Final = " The evidence is not complete yet."
 def summarise(documents: Crosscheck) -> Summary:
     """The summary of documents that were checked, and do not contradict each other."""
     summary = Summary()
-    for describe in (_deletion, _deletion_elsewhere, _other_nodes, _holds, _files, _backups):
+    for describe in (
+        _deletion,
+        _deletion_elsewhere,
+        _later_deletions,
+        _other_nodes,
+        _holds,
+        _files,
+        _backups,
+    ):
         describe(documents, summary)
     is_unfinished = bool(summary.left)
     has_lost_nodes = count_lost_nodes(documents) > 0
@@ -125,6 +141,16 @@ def _deletion_elsewhere(documents: Crosscheck, summary: Summary) -> None:
         others = counted(len(counts), "other node")
         records = counted(sum(counts), "record")
         summary.done.append(f"{others} found such data, and deleted {records}.")
+
+
+def _later_deletions(documents: Crosscheck, summary: Summary) -> None:
+    addenda = [one for _, *later in documents.chains for one in later if one.counts_records]
+    for kind, text in LATER_DELETIONS.items():
+        stating = [one for one in addenda if one.predicate["kind"] == kind]
+        if stating:
+            nodes = counted(len({one.node_id for one in stating}), "node")
+            records = counted(sum(map(_count_deleted, stating)), "record")
+            summary.done.append(text.format(nodes=nodes, records=records))
 
 
 def _other_nodes(documents: Crosscheck, summary: Summary) -> None:
@@ -285,8 +311,9 @@ def _evidence(documents: Crosscheck, summary: Summary) -> None:
 
 
 def _count_deleted(document: SignedDocument) -> int:
-    """The number of records that a certificate or receipt states as deleted."""
-    return sum(tier["n"] for tier in document.predicate["tiers"].values())
+    """The number of records that a certificate, a receipt or an addendum states as deleted."""
+    tiers = document.predicate["removed" if document.doc is Doc.ADDENDUM else "tiers"]
+    return sum(tier["n"] for tier in tiers.values())
 
 
 def _has_found(chain: list[SignedDocument]) -> bool:

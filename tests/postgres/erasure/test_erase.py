@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 import trio
@@ -17,6 +18,7 @@ from storage.model import MemoryKind, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.memory import memories
 from storage.rows.mesh import registry
+from tests.support import evidence
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,
@@ -159,7 +161,7 @@ async def test_a_repeated_erase_returns_the_same_certificate_and_writes_no_ledge
 
 
 async def test_records_that_appear_later_are_removed_and_stated_in_an_addendum(
-    origin: ErasureNode,
+    origin: ErasureNode, tmp_path: Path
 ) -> None:
     with trio.fail_after(LIMIT):
         a1 = await add_agent(origin, "a1")
@@ -184,6 +186,9 @@ async def test_records_that_appear_later_are_removed_and_stated_in_an_addendum(
             "supplement",
             1,
         )
+        report = evidence.verify(tmp_path, await evidence.collect(origin, first.erasure_id))
+        later = "In a later search, 1 node found such data and deleted 1 record."
+        assert later in report.summary.done
 
 
 @pytest.mark.slow

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 import trio
 
@@ -12,6 +14,7 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import compile_query
 from storage.rows.deletion import erasures, ledger
 from storage.rows.privacy import holds
+from tests.support import evidence
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,
@@ -55,7 +58,7 @@ async def test_one_memory_under_a_hold_stays_and_is_named_and_the_rest_goes(
 
 @pytest.mark.slow
 async def test_after_the_release_the_memory_goes_and_an_addendum_says_so(
-    origin: ErasureNode,
+    origin: ErasureNode, tmp_path: Path
 ) -> None:
     with trio.fail_after(LIMIT):
         a1 = await add_agent(origin, "a1")
@@ -76,6 +79,8 @@ async def test_after_the_release_the_memory_goes_and_an_addendum_says_so(
         assert addendum["kind"] == "hold_release"
         removed = {name: tier["n"] for name, tier in addendum["removed"].items()}
         assert removed == {"pg.memories": 1, "pg.memory_history": 1}
+        report = evidence.verify(tmp_path, await evidence.collect(origin, late.erasure_id))
+        assert "After the release of a legal hold, 1 node deleted 2 records." in report.summary.done
         await driver.resume(origin.ctx)
         assert len((await requests.status(origin.ctx, done.erasure_id or "")).addenda) == 1
 

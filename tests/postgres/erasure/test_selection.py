@@ -389,6 +389,7 @@ async def test_a_hold_released_before_the_notice_is_stated_after_the_receipt(
     report = verify(tmp_path / "files", documents)
     kinds = [predicate(one)["kind"] for one in documents["addenda"]]
     assert (kinds, report.causes, report.held) == (["hold_release"], [], 0)
+    assert "After the release of a legal hold, 1 node deleted 2 records." in report.summary.done
 
 
 @pytest.mark.parametrize("held", [False, True])

@@ -100,9 +100,8 @@ async def test_an_erasure_since_the_backup_has_its_evidence_and_pending_bytes_ag
         report = evidence.verify(folder, documents)
         assert report.causes == []
         kinds = {each.kind for each in report.pending}
-        has_addendum = await origin.value(
-            "SELECT count(*) FROM erasure_documents WHERE doc = 'addendum'"
-        )
+        repeated = "After a database was restored, 1 node repeated the erasure and deleted"
+        has_addendum = any(each.startswith(repeated) for each in report.summary.done)
         return has_addendum and kinds == {PendingKind.PHYSICAL, PendingKind.BACKUP}
 
     await until(waits_only_for_files, "witnessed evidence with the addendum")

@@ -36,6 +36,7 @@ def open(
     *,
     agent: str | None = None,
     token: str | None = None,
+    require_user: bool = False,
     model: str | os.PathLike[str] | None = None,
     start_timeout_s: float = START_TIMEOUT_S,
 ) -> EmbeddedClient:
@@ -51,7 +52,7 @@ def open(
     started with `mnemesh up` is never stopped.
 
     `path`: the workspace; default: MNEMESH_WORKSPACE or ~/.mnemesh.
-    `agent`, `token`: as for `open_client`.
+    `agent`, `token`, `require_user`: as for `open_client`.
     `model`: the embedding model of a new workspace: "bundled" (the default), "minilm",
     "multilingual" or a folder. It is downloaded once, with progress on standard error. An existing
     workspace must have this model already; `mnemesh model use` changes it.
@@ -63,7 +64,7 @@ def open(
     lease = _lease(path, model, start_timeout_s)
     from mnemesh.leased_client import EmbeddedClient
 
-    return EmbeddedClient(lease, agent=agent, token=token)
+    return EmbeddedClient(lease, agent=agent, token=token, require_user=require_user)
 
 
 @asynccontextmanager
@@ -72,6 +73,7 @@ async def open_async(
     *,
     agent: str | None = None,
     token: str | None = None,
+    require_user: bool = False,
     model: str | os.PathLike[str] | None = None,
     start_timeout_s: float = START_TIMEOUT_S,
 ) -> AsyncIterator[Client]:
@@ -83,7 +85,9 @@ async def open_async(
     from mnemesh.leased_client import address_of
 
     try:
-        async with open_client(address_of(lease), agent=agent, token=token) as client:
+        async with open_client(
+            address_of(lease), agent=agent, token=token, require_user=require_user
+        ) as client:
             yield client
     finally:
         with anyio.CancelScope(shield=True):

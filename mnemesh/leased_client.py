@@ -34,10 +34,12 @@ class EmbeddedClient(BlockingClient):
     program exits.
     """
 
-    def __init__(self, lease: Lease, *, agent: str | None, token: str | None) -> None:
+    def __init__(
+        self, lease: Lease, *, agent: str | None, token: str | None, require_user: bool = False
+    ) -> None:
         self._lease = lease
         try:
-            super().__init__(address_of(lease), agent=agent, token=token)
+            super().__init__(address_of(lease), agent=agent, token=token, require_user=require_user)
         except BaseException:
             lease.release()
             raise

@@ -17,6 +17,7 @@ from mnemesh.client.exceptions import (
     NodeUnavailable,
     ProtocolError,
     Refused,
+    UserRequired,
 )
 from mnemesh.client.projects import Project
 from mnemesh.client.recall_filters import filters
@@ -76,6 +77,7 @@ __all__ = [
     "Removal",
     "StoredConversation",
     "Subscription",
+    "UserRequired",
     "conversation",
     "current_conversation",
     "filters",

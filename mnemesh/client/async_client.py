@@ -33,10 +33,12 @@ class AsyncClient(Client):
         token: str | None = None,
         fingerprint: str | None = None,
         connect_timeout_s: float = CONNECT_TIMEOUT_S,
+        require_user: bool = False,
     ) -> None:
-        self._connections = LoopConnections(
-            destination_of(address, agent, token, fingerprint, connect_timeout_s)
+        destination = destination_of(
+            address, agent, token, fingerprint, connect_timeout_s, require_user=require_user
         )
+        self._connections = LoopConnections(destination)
         super().__init__(self._connections)
 
     async def __aenter__(self) -> Self:

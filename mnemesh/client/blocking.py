@@ -50,6 +50,7 @@ class BlockingClient(BlockingCalls):
         token: str | None = None,
         fingerprint: str | None = None,
         connect_timeout_s: float = CONNECT_TIMEOUT_S,
+        require_user: bool = False,
         place: str | Path | None = None,
         patience_s: float | None = None,
         **unknown: Never,
@@ -57,7 +58,7 @@ class BlockingClient(BlockingCalls):
         for name in unknown:
             raise TypeError(f"BlockingClient() got an unexpected keyword argument {name!r}")
         self._destination = destination_of(
-            address, agent, token, fingerprint, connect_timeout_s, place, patience_s
+            address, agent, token, fingerprint, connect_timeout_s, place, patience_s, require_user
         )
         self._users: Users | None = None
         self._agent: ProjectAgent | None = None

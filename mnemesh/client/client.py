@@ -69,7 +69,7 @@ from mnemesh.client.connection import (
     UserConnection,
     checked_frame,
 )
-from mnemesh.client.conversations import BLOCK, acting_user
+from mnemesh.client.conversations import BLOCK, Use, acting_user, check_missing_user
 from mnemesh.client.drafts import DraftLike, as_memory_draft
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.invocation import invoke
@@ -106,6 +106,7 @@ if TYPE_CHECKING:
     from mnemesh import types
 
 CONNECT_TIMEOUT_S: Final = 30.0
+_GENERAL: Final = values.Users()
 
 
 @asynccontextmanager
@@ -116,6 +117,7 @@ async def open_client(
     token: str | None = None,
     fingerprint: str | None = None,
     connect_timeout_s: float = CONNECT_TIMEOUT_S,
+    require_user: bool = False,
     place: str | Path | None = None,
     patience_s: float | None = None,
 ) -> AsyncIterator[Client]:
@@ -130,13 +132,17 @@ async def open_client(
     separated by commas.
     `connect_timeout_s`: seconds that calls and subscriptions wait for a node that is not reachable
     or not ready, before they raise NodeUnavailable; `math.inf` waits for ever.
+    `require_user`: a call that stores or reads memories and has no user raises UserRequired, unless
+    it is inside `without_user()`. Pass it in every program that serves people. Projects, their
+    agents and adapters inherit it.
     `place` and `patience_s` are earlier names of `address` and `connect_timeout_s`.
 
     Raises InvalidArgument for a wrong address.
     """
-    connection = Connection(
-        destination_of(address, agent, token, fingerprint, connect_timeout_s, place, patience_s)
+    destination = destination_of(
+        address, agent, token, fingerprint, connect_timeout_s, place, patience_s, require_user
     )
+    connection = Connection(destination)
     single: BaseException | None = None
     try:
         async with anyio.create_task_group() as tasks:
@@ -159,6 +165,7 @@ def destination_of(
     connect_timeout_s: float | None,
     place: str | Path | None = None,
     patience_s: float | None = None,
+    require_user: bool = False,
 ) -> Destination:
     """Check the arguments of `open_client`. Raises InvalidArgument."""
     if place is not None:
@@ -174,9 +181,12 @@ def destination_of(
     check_number(connect_timeout_s, "connect_timeout_s")
     if not isinstance(fingerprint, str | None):
         raise wrong_type("fingerprint", "a string", fingerprint)
+    if not isinstance(require_user, bool):
+        raise wrong_type("require_user", "True or False", require_user)
     hello = messages.Hello(messages.VERSION, agent, token or os.environ.get("MNEMESH_TOKEN"))
     checked_frame(hello)
-    return Destination(resolve_addresses(address, fingerprint), hello, connect_timeout_s)
+    addresses = resolve_addresses(address, fingerprint)
+    return Destination(addresses, hello, connect_timeout_s, require_user=require_user)
 
 
 class Client(ItemCalls, SessionCalls):
@@ -202,7 +212,7 @@ class Client(ItemCalls, SessionCalls):
         It stores memories for that user, and sees those and, with `include_general`, the ones
         without a user. It shares this client's connection, so it needs no closing.
         """
-        users = self._chosen(user_text(user_id), include_general, all_users=False)
+        users = self._chosen("read", user_text(user_id), include_general)
         return Client(self._shared, users, self._agent)
 
     @property
@@ -210,28 +220,45 @@ class Client(ItemCalls, SessionCalls):
         """The end user to whom `for_user` has bound this client, if any."""
         return None if self._users is None else self._users.user_id
 
-    def _chosen(self, user_id: str | None, general: bool, all_users: bool) -> values.Users:
+    def _chosen(
+        self, use: Use, user_id: str | None, general: bool = True, all_users: bool = False
+    ) -> values.Users:
         """The users of a call, from its arguments, this client and the conversation around it."""
         known = self._users or values.Users()
         if user_id is not None:
             user_text(user_id)
         if known.user_id is not None and (all_users or user_id not in (None, known.user_id)):
             raise InvalidArgument("this client is bound to one user, and cannot act for another")
-        acting = acting_user(user_id or known.user_id, all_users=all_users)
+        is_required = self._shared.destination.require_user
+        named = user_id or known.user_id
+        acting = acting_user(named, use, all_users=all_users, is_required=is_required)
         return values.Users(acting, general and known.include_general, all_users)
 
     def _watching_users(self) -> values.Users | None:
         """The users of a subscription that begins now."""
-        return self._users if BLOCK.get() is None else self._chosen(None, True, all_users=False)
+        route = self._for("read")
+        return route.users if isinstance(route, UserConnection) else None
 
     def _for(
-        self, user_id: str | None = None, general: bool = True, all_users: bool = False
+        self,
+        use: Use,
+        user_id: str | None = None,
+        general: bool = True,
+        all_users: bool = False,
+        *,
+        drafts: Sequence[MemoryDraft] = (),
     ) -> Route | UserConnection:
-        if user_id is None and general and not all_users and BLOCK.get() is None:
-            return self._connection
-        return UserConnection(
-            self._shared, self._chosen(user_id, general, all_users), self._agent_id
-        )
+        """The route of a call for its users. `drafts` may each name their own."""
+        route = self._connection
+        users = self._users
+        if user_id is not None or not general or all_users or BLOCK.get() is not None:
+            users = self._chosen(use, user_id, general, all_users)
+            has_choice = users != _GENERAL
+            route = UserConnection(self._shared, users if has_choice else None, self._agent_id)
+        is_for_nobody = users is None or users.user_id is None
+        if is_for_nobody and not (drafts and all(each.user_id for each in drafts)):
+            check_missing_user(use, is_required=route.destination.require_user)
+        return route
 
     @property
     def api(self) -> Api:
@@ -387,7 +414,7 @@ class Client(ItemCalls, SessionCalls):
             replaces=id_texts(replaces, "replaces"),
         )
         facts_text = json_text(facts, "facts")
-        reply = await self._for(user_id).request(
+        reply = await self._for("store", user_id).request(
             lambda number: messages.Remember(number, draft, facts_text),
             messages.Remembered,
         )
@@ -402,7 +429,7 @@ class Client(ItemCalls, SessionCalls):
         and `hints`. A value of the wrong type raises InvalidArgument, and nothing is stored.
         """
         given = tuple(convert_each(drafts, "drafts", as_memory_draft))
-        reply = await self._for(user_id).request(
+        reply = await self._for("store", user_id, drafts=given).request(
             lambda number: messages.RememberBatch(number, given), messages.BatchRemembered
         )
         return reply.outcomes
@@ -440,7 +467,7 @@ class Client(ItemCalls, SessionCalls):
             metadata=json_text(metadata),
             ttl_ms=lifetime_ms(ttl_s),
         )
-        reply = await self._for(user_id).request(
+        reply = await self._for("store", user_id).request(
             lambda number: RememberMessages(number, draft, given),
             MessagesRemembered,
         )
@@ -487,7 +514,7 @@ class Client(ItemCalls, SessionCalls):
             conditions = msgspec.structs.replace(conditions or RecallFilters(), as_of_ms=at)
         options = limit, fast, superseded, conditions, deadline_ms, reach, around, local_time(now)
         raw = vector_bytes(vector)
-        reply = await self._for(user_id, include_general, all_users).request(
+        reply = await self._for("read", user_id, include_general, all_users).request(
             lambda number: messages.Recall(number, query, raw, *options, explain),
             messages.Answer,
         )
@@ -501,7 +528,7 @@ class Client(ItemCalls, SessionCalls):
     async def get(self, memory_id: MemoryRef, *, user_id: str | None = None) -> MemoryRecord:
         """One memory. Raises Refused with code `not_found`."""
         raw = raw_id(memory_id)
-        found = await self._for(user_id).request(
+        found = await self._for("read", user_id).request(
             lambda number: messages.Get(number, raw), messages.Found
         )
         return found.memory
@@ -511,7 +538,7 @@ class Client(ItemCalls, SessionCalls):
     ) -> FoundMany:
         """Up to 200 memories by id; those that the agent cannot read are in `missing_ids`."""
         raw = raw_ids(memory_ids, "memory_ids")
-        reply = await self._for(user_id).request(
+        reply = await self._for("read", user_id).request(
             lambda number: messages.GetMany(number, raw), messages.FoundMany
         )
         return FoundMany(reply.memories, RawIds(reply.missing))
@@ -531,7 +558,7 @@ class Client(ItemCalls, SessionCalls):
         `filters`: as for `recall`. `limit`: 1 to 200. `cursor`: from the previous page.
         """
         conditions = as_filters(filters)
-        reply = await self._for(user_id, include_general, all_users).request(
+        reply = await self._for("read", user_id, include_general, all_users).request(
             lambda number: messages.List(number, conditions, limit, cursor), messages.Listed
         )
         return ListedPage(reply.memories, reply.cursor)
@@ -569,7 +596,7 @@ class Client(ItemCalls, SessionCalls):
             visibility=visibility,
             metadata=json_text(metadata),
         )
-        found = await self._for(user_id).request(
+        found = await self._for("change", user_id).request(
             lambda number: messages.Modify(number, raw, changes, if_version),
             messages.Found,
             is_repeatable=if_version is None,
@@ -587,7 +614,7 @@ class Client(ItemCalls, SessionCalls):
         Peers delete their copies at once.
         """
         raw = tuple(each for given in memory_ids for each in raw_ids(given, "memory_ids"))
-        reply = await self._for(user_id).request(
+        reply = await self._for("change", user_id).request(
             lambda number: messages.Delete(number, raw, reason), messages.Deleted
         )
         return Deleted(RawIds(reply.deleted), RawIds(reply.already))
@@ -595,7 +622,7 @@ class Client(ItemCalls, SessionCalls):
     async def recover(self, memory_id: MemoryRef, *, user_id: str | None = None) -> MemoryRecord:
         """Restore a deleted memory and return it."""
         raw = raw_id(memory_id)
-        found = await self._for(user_id).request(
+        found = await self._for("change", user_id).request(
             lambda number: messages.Recover(number, raw), messages.Found, is_repeatable=False
         )
         return found.memory
@@ -608,7 +635,7 @@ class Client(ItemCalls, SessionCalls):
     ) -> Forgotten:
         """Delete memories permanently, on this node and on every peer."""
         raw = tuple(each for given in memory_ids for each in raw_ids(given, "memory_ids"))
-        reply = await self._for(user_id).request(
+        reply = await self._for("change", user_id).request(
             lambda number: messages.Forget(number, raw, reason), messages.Forgotten
         )
         return Forgotten(RawIds(reply.forgotten), RawIds(reply.already))
@@ -644,7 +671,7 @@ class Client(ItemCalls, SessionCalls):
         `api.erase_user` has further options.
         """
         return await self.api.erase_user(
-            user_text(self._chosen(user_id, general=True, all_users=False).user_id),
+            user_text(self._chosen("change", user_id).user_id),
             basis=cast("Any", basis),
             by=by,
             request_date=request_date,
@@ -660,7 +687,7 @@ class Client(ItemCalls, SessionCalls):
     ) -> Sequence[HistoryEntry]:
         """The events of a memory, oldest first, also of a forgotten one."""
         raw = raw_id(memory_id)
-        reply = await self._for(user_id).request(
+        reply = await self._for("read", user_id).request(
             lambda number: messages.History(number, raw), messages.Events
         )
         return reply.events

@@ -131,11 +131,18 @@ class Destination:
     """The node that a client calls, and what its connections have learnt about it."""
 
     def __init__(
-        self, addresses: Sequence[NodeAddress], hello: messages.Hello, connect_timeout_s: float
+        self,
+        addresses: Sequence[NodeAddress],
+        hello: messages.Hello,
+        connect_timeout_s: float,
+        *,
+        require_user: bool = False,
     ) -> None:
         self.addresses = addresses
         self.hello = hello
         self.timeout_s = connect_timeout_s
+        self.require_user = require_user
+        """It is kept here, since all clients that are derived from one share its destination."""
         self.welcome: messages.Welcome | None = None
         self.node_time: int | None = None
         """The last time that the node has told; None if it is of an earlier release."""
@@ -584,6 +591,7 @@ class UserConnection:
 
     def __init__(self, connection: Route, users: Users | None, agent: bytes | None = None) -> None:
         self.connection = connection
+        self.destination = connection.destination
         self.users = users
         self.agent = agent
 

@@ -14,20 +14,29 @@ A user is set in one of two ways:
 | an adapter's run for a user  | adapters             | acts for that other user       |
 
 The second is weaker because programs get it without asking, and must keep working.
+
+Code that still has the context of a closed block is either the block's own work in the background,
+or someone else's request. Nothing tells the two apart. So what it writes is the user's, which keeps
+that out of everyone else's prompts, and it reads nothing of the user's.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from mnemesh.client.arguments import user_text
-from mnemesh.client.exceptions import InvalidArgument
+from mnemesh.client.blocks import Block, entering, open_block
+from mnemesh.client.blocks import setting as setting
+from mnemesh.client.exceptions import ClientError, InvalidArgument, UserRequired
 
-T = TypeVar("T")
+log = logging.getLogger(__name__)
+
+Use: TypeAlias = Literal["read", "store", "change"]
+"""What a call does with memories. A change concerns those that exist, as `forget` does."""
 
 
 class Conversation(NamedTuple):
@@ -37,24 +46,21 @@ class Conversation(NamedTuple):
     user_id: str | None = None
 
 
-@dataclass(eq=False)
-class _UserBlock:
-    """A block that has set a user."""
-
-    user_id: str
-    is_open: bool = True
-    """A task that outlives the block goes on acting for its user, but may name another. Servers
-    reuse such tasks for later requests."""
-
-
-_KEY: Final[ContextVar[str | None]] = ContextVar("mnemesh_conversation_key", default=None)
+_KEY: Final[ContextVar[Block | None]] = ContextVar("mnemesh_conversation_key", default=None)
 _INHERITED: Final[ContextVar[str | None]] = ContextVar("mnemesh_inherited_user", default=None)
-BLOCK: Final[ContextVar[_UserBlock | None]] = ContextVar("mnemesh_user_block", default=None)
-"""Public, so that a call outside of any block pays for one lookup and nothing else."""
+BLOCK: Final[ContextVar[Block | None]] = ContextVar("mnemesh_user_block", default=None)
+"""The block that has set the user; that of `without_user` has the value None.
+
+Public, so that a call outside of any block pays for one lookup."""
+
+_has_had_user = False
+_has_warned = False
 
 
 @contextmanager
-def conversation(key: str | None = None, *, user_id: str | None = None) -> Iterator[Conversation]:
+def conversation(
+    key: str | None = None, *, user_id: str | None = None, inherit: bool = True
+) -> Iterator[Conversation]:
     """Within a `with` block, act for one end user in one conversation.
 
         with mnemesh.conversation("ticket-7", user_id="ann"):
@@ -63,77 +69,130 @@ def conversation(key: str | None = None, *, user_id: str | None = None) -> Itera
     `user_id`: every client and adapter that names no user acts for this one, as with `for_user`.
     A call that names another user, or asks for `all_users`, raises InvalidArgument.
     `key`: the session in which adapters store their turns.
+    `inherit`: an inner block keeps whichever of the two it leaves out. With False it ignores the
+    blocks and runs around it, as the block for a server's request or a worker's job should.
 
-    Tasks and the threads of frameworks inherit both. An inner block keeps whichever it leaves out.
-    To store a general memory from inside, use `without_user`.
+    Tasks and the threads of frameworks get both. One that outlives the block still stores for the
+    user, but reads nothing of theirs. To store a general memory from inside, use `without_user`.
     """
+    global _has_had_user
     if key is not None and not (isinstance(key, str) and key.strip()):
         raise InvalidArgument("key: expected a string that is not empty")
-    block = None if user_id is None else _UserBlock(user_text(user_id))
-    if block is not None:
-        acting_user(user_id)  # refuses another user than that of an outer block
-    try:
-        with setting(_KEY, key or _KEY.get()), setting(BLOCK, block or BLOCK.get()):
-            yield current_conversation()
-    finally:
-        if block is not None:
-            block.is_open = False
+    if user_id is not None:
+        user_text(user_id)
+        if inherit:
+            acting_user(user_id, "read")  # refuses another user than that of an outer block
+        _has_had_user = True
+    with (
+        _given_or_inherited(_KEY, key, inherit),
+        _given_or_inherited(BLOCK, user_id, inherit),
+        setting(_INHERITED, _INHERITED.get() if inherit else None),
+    ):
+        yield current_conversation()
+
+
+def _given_or_inherited(
+    variable: ContextVar[Block | None], value: str | None, inherit: bool
+) -> AbstractContextManager[None]:
+    if value is not None:
+        return entering(variable, value)
+    return setting(variable, open_block(variable) if inherit else None)
 
 
 @contextmanager
 def without_user() -> Iterator[None]:
-    """Within a `with` block, set aside the user of a `conversation` or of an adapter's run.
+    """Within a `with` block, act for nobody on purpose, also with `require_user`.
 
         with mnemesh.without_user():
             desk.remember("The shop opens at nine")  # a general memory, for all users
 
-    A client from `for_user` keeps its user, and the conversation keeps its key.
+    It sets aside the user of a `conversation` or of an adapter's run. A client from `for_user`
+    keeps its user, and the conversation keeps its key.
     """
-    with setting(BLOCK, None), setting(_INHERITED, None):
+    with entering(BLOCK, None), setting(_INHERITED, None):
         yield
 
 
 def current_conversation() -> Conversation:
-    """The key and the user of the `conversation` blocks around the caller."""
-    block = BLOCK.get()
-    return Conversation(_KEY.get(), None if block is None else block.user_id)
+    """The key and the user of the open `conversation` blocks around the caller."""
+    return Conversation(_value_of(open_block(_KEY)), _value_of(open_block(BLOCK)))
 
 
-def acting_user(named: str | None, *, all_users: bool = False) -> str | None:
-    """The user of a call that names this one or none. Raises InvalidArgument."""
+def _value_of(block: Block | None) -> str | None:
+    return None if block is None else block.value
+
+
+def acting_user(
+    named: str | None, use: Use, *, all_users: bool = False, is_required: bool = False
+) -> str | None:
+    """The user of a call that names this one or none. Raises InvalidArgument.
+
+    `is_required`: the client has `require_user`, and would rather have a call refused than guess.
+    """
     block = BLOCK.get()
-    if block is None:
+    if block is None or block.value is None:
         return named
-    if not all_users and named in (None, block.user_id):
-        return block.user_id
-    if block.is_open:
-        raise InvalidArgument(
-            "this call is inside a conversation of one user, and cannot act for another; "
-            "enclose it in `mnemesh.without_user()` if it has to"
+    if block.is_open():
+        if all_users or named not in (None, block.value):
+            raise InvalidArgument(
+                "this call is inside a conversation of one user, and cannot act for another; "
+                "enclose it in `mnemesh.without_user()` if it has to"
+            )
+        return block.value
+    if named is not None or all_users or use == "read":
+        return named
+    return None if is_required and block.has_leaked_here() else block.value
+
+
+def check_missing_user(use: Use, *, is_required: bool) -> None:
+    """Judge a call that has no user. Raises UserRequired, or may log a warning."""
+    global _has_warned
+    is_suspect = _has_had_user and use == "store" and not _has_warned
+    if not (is_required or is_suspect) or is_without_user():
+        return
+    if is_required:
+        cause = "has no user" if BLOCK.get() is None else "is outside the block that it came from"
+        raise UserRequired(
+            f"this call {cause}, and the client has `require_user=True`. Name its user with "
+            "`for_user` or `mnemesh.conversation`, or enclose it in `mnemesh.without_user()` if "
+            "it concerns the general memories"
         )
-    return named
+    _has_warned = True
+    text = (
+        "a memory is being stored without a user, so every user can read it. This process serves "
+        "users, and may have lost one in a thread, a generator or a background task. Pass "
+        "`require_user=True` to the client to refuse such calls, and store general memories inside "
+        "`mnemesh.without_user()`. This warning is logged once."
+    )
+    log.warning("mnemesh: %s", ClientError(text))  # a reader's log withholds plain texts
+
+
+def is_without_user() -> bool:
+    """Whether the caller is inside `without_user`."""
+    block = open_block(BLOCK)
+    return block is not None and block.value is None
 
 
 def default_user() -> str | None:
-    """The user of an adapter that names none: that of the block, else of the run that calls it."""
-    block = BLOCK.get()
-    if block is not None and block.is_open:
-        return block.user_id
-    return _INHERITED.get() or current_conversation().user_id
+    """The user for whom an adapter reads: that of the block, else of the run that calls it."""
+    return _value_of(open_block(BLOCK)) or _INHERITED.get()
+
+
+def storing_user(*, is_required: bool = False) -> str | None:
+    """The user for whom an adapter stores: the `default_user`, else that of a closed block."""
+    return default_user() or acting_user(None, "store", is_required=is_required)
+
+
+def storing_key() -> str | None:
+    """The key under which an adapter stores turns, which may be that of a closed block."""
+    return _value_of(_KEY.get())
 
 
 @contextmanager
 def running_for(user_id: str | None) -> Iterator[None]:
     """Encloses an adapter's run, so that the adapters which it calls inherit its user, if any."""
-    with setting(_INHERITED, user_id or _INHERITED.get()):
+    inherited = user_id or _INHERITED.get()
+    if inherited == _value_of(open_block(BLOCK)):
+        inherited = None  # the block passes this user on, and stops doing so when it ends
+    with setting(_INHERITED, inherited):
         yield
-
-
-@contextmanager
-def setting(variable: ContextVar[T], value: T) -> Iterator[None]:
-    """Within a `with` block, give a context variable this value."""
-    token = variable.set(value)
-    try:
-        yield
-    finally:
-        variable.reset(token)

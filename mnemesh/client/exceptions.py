@@ -29,6 +29,10 @@ class UnusableValue(InvalidArgument, TypeError, ValueError, AttributeError, Over
     """
 
 
+class UserRequired(InvalidArgument):
+    """A client with `require_user` was called without a user; nothing was sent."""
+
+
 class NodeUnavailable(ClientError):
     """No node answered in time."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
@@ -13,12 +13,13 @@ import msgspec
 from mnemesh.client.api_fields import api_field
 from mnemesh.client.arguments import json_value
 from mnemesh.client.connection import Route, UserConnection
-from mnemesh.client.conversations import BLOCK, acting_user
+from mnemesh.client.conversations import Use, acting_user, check_missing_user
 from mnemesh.client.exceptions import ClientError, InvalidArgument, ProtocolError, UnusableValue
 from mnemesh.client.records import convert
 from mnemesh.client.repeatable import is_repeatable
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.values import Users
+from mnemesh.generated.repeatable import READS
 
 if TYPE_CHECKING:
     from mnemesh import types
@@ -27,6 +28,12 @@ log = logging.getLogger(__name__)
 
 NDJSON: Final = "application/x-ndjson"
 MAX_NAMED_LEFTOVERS: Final = 5
+STORES: Final = frozenset(
+    ("append_turns", "end_session", "import_memories", "put_items", "remember", "remember_batch")
+)
+"""The operations that store a text as a memory."""
+NEEDS_NO_USER: Final = frozenset(("erase_selection", "issue_token"))
+"""The operations of administrators and officers in which a `user_id` is only an option."""
 
 
 async def invoke(
@@ -41,8 +48,8 @@ async def invoke(
 
     After a broken connection it is sent again only if it `is_read` or `is_repeatable`.
     """
-    if BLOCK.get() is not None:
-        connection, fields = _in_conversation(connection, fields)
+    if "user_id" in fields or "lines" in fields:
+        connection, fields = _for_acting_user(connection, operation, fields, is_read)
     given = _encode(operation, fields)
     result = await connection.request(
         lambda number: messages.Invoke(number, operation, given),
@@ -68,21 +75,46 @@ def _warn_of_leftovers(erasure: types.ErasureInfo) -> None:
         log.warning("mnemesh: %s", ClientError(text))  # a reader's log withholds plain texts
 
 
-def _in_conversation(
-    connection: Route | UserConnection, fields: Mapping[str, Any]
+def _for_acting_user(
+    connection: Route | UserConnection, operation: str, fields: Mapping[str, Any], is_read: bool
 ) -> tuple[Route | UserConnection, Mapping[str, Any]]:
-    """A call for the user of the conversation. One that concerns no user stays as it is."""
+    """The call for the user of the client or the conversation. Raises InvalidArgument."""
     if not isinstance(connection, UserConnection):
         connection = UserConnection(connection, None)
     users = connection.users or Users()
+    named = users.user_id if fields.get("user_id") is None else fields["user_id"]
+    use = _use_of(operation, fields, is_read)
+    is_required = connection.destination.require_user
+    all_users = bool(fields.get("all_users"))
+    user_id = acting_user(named, use, all_users=all_users, is_required=is_required)
+    if user_id is None and operation not in NEEDS_NO_USER and not _each_names_user(fields):
+        check_missing_user(use, is_required=is_required)
+    if user_id == named:
+        return connection, fields
     if "user_id" in fields:
-        named = users.user_id if fields["user_id"] is None else fields["user_id"]
-        user_id = acting_user(named, all_users=bool(fields.get("all_users")))
         return connection, {**fields, "user_id": user_id}
-    if "lines" in fields:  # an import has no field for the user of all its lines
-        users = msgspec.structs.replace(users, user_id=acting_user(users.user_id))
-        return UserConnection(connection.connection, users, connection.agent), fields
-    return connection, fields
+    # An import has no field for the user of all its lines.
+    users = msgspec.structs.replace(users, user_id=user_id)
+    return UserConnection(connection.connection, users, connection.agent), fields
+
+
+def _use_of(operation: str, fields: Mapping[str, Any], is_read: bool) -> Use:
+    is_search = fields.get("query") is not None  # with a query, `forget` returns candidates
+    if is_read or operation in READS or is_search:
+        return "read"
+    return "store" if operation in STORES else "change"
+
+
+def _each_names_user(fields: Mapping[str, Any]) -> bool:
+    """Whether it is a batch or an import in which each memory has a user of its own."""
+    batch = fields.get("lines") or fields.get("memories")
+    return isinstance(batch, Sequence) and all(map(_names_user, batch))
+
+
+def _names_user(memory: object) -> bool:
+    if isinstance(memory, Mapping):
+        return bool(memory.get("user_id") or memory.get("to_user"))
+    return bool(getattr(memory, "user_id", None))
 
 
 def read_result(body: bytes, media_type: str, kind: Any) -> Any:

@@ -25,6 +25,7 @@ from mnemesh.client.arguments import (
     json_text,
 )
 from mnemesh.client.connection import Route, UserConnection
+from mnemesh.client.conversations import Use
 from mnemesh.client.drafts import ItemLike, KeyLike, Labels, as_item_draft, as_item_key, item_draft
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.values import (
@@ -45,7 +46,7 @@ class ItemCalls(ABC):
     """The item methods of `Client`."""
 
     @abstractmethod
-    def _for(self) -> Route | UserConnection: ...
+    def _for(self, use: Use) -> Route | UserConnection: ...
 
     async def put_item(
         self,
@@ -84,7 +85,7 @@ class ItemCalls(ABC):
         if isinstance(visibility, Default):
             visibility = "global" if shared else "private"
         for part in _parts(convert_each(items, "items", as_item_draft)):
-            await self._for().request(
+            await self._for("store").request(
                 partial(kind, items=part, visibility=visibility),
                 messages.ItemsDone,
             )
@@ -108,7 +109,7 @@ class ItemCalls(ABC):
         wanted = _unique_keys(keys)
         while wanted:
             part = tuple(wanted[: messages.MAX_BATCH])
-            reply = await self._for().request(
+            reply = await self._for("read").request(
                 partial(kind, keys=part, refresh_ttl=refresh_ttl),
                 messages.Items,
             )
@@ -131,7 +132,7 @@ class ItemCalls(ABC):
         count = 0
         for first in range(0, len(wanted), messages.MAX_BATCH):
             part = tuple(wanted[first : first + messages.MAX_BATCH])
-            reply = await self._for().request(
+            reply = await self._for("change").request(
                 partial(kind, keys=part),
                 messages.ItemsDone,
             )
@@ -165,7 +166,7 @@ class ItemCalls(ABC):
         found: list[ItemRecord] = []
         while limit is None or len(found) < limit or not found:
             asked = MAX_FOUND if limit is None else min(limit - len(found), MAX_FOUND)
-            reply = await self._for().request(
+            reply = await self._for("read").request(
                 partial(
                     kind,
                     namespace=as_tuple(namespace, "namespace"),
@@ -203,7 +204,7 @@ class ItemCalls(ABC):
         found: list[tuple[str, ...]] = []
         while len(found) < limit or not found:
             asked = min(limit - len(found), MAX_FOUND)
-            reply = await self._for().request(
+            reply = await self._for("read").request(
                 partial(
                     kind,
                     prefix=as_tuple(prefix, "prefix"),

@@ -6,6 +6,7 @@ import json
 import threading
 from collections import deque
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, NamedTuple
@@ -53,6 +54,12 @@ class ChatServer:
 
 @pytest.fixture
 def chat() -> Iterator[ChatServer]:
+    with serve_chat() as server:
+        yield server
+
+
+@contextmanager
+def serve_chat() -> Iterator[ChatServer]:
     """A running server on a free loopback port; after its script it finds nothing."""
     state = ChatServer()
 

@@ -5,10 +5,10 @@ every kind of data; from 0.3 on, a third one joins by ticket. The results go to 
 
 - `workspaces.tar.xz`: the workspaces with their databases as SQL, the release's example
   configuration, and what it wrote on request: an export, evidence and a backup; from 0.4 on,
-  also the keyring and an encrypted backup.
+  also the keyring and an encrypted backup; from 0.8 on, the transcript of a coding assistant.
 - `answers.json`: requests with the release's answers, and the ids of what was stored; from 0.6 on,
   also what each member held and had delivered; from 0.7 on, the same for the project `launch`,
-  which `record_launch.py` fills.
+  which `record_launch.py` fills; from 0.8 on, also for the project `garage` of `record_garage.py`.
 - `surface.txt`: see `surface.py`.
 
 Record each new release once and commit the folder. The archive knows no address but a former
@@ -30,11 +30,13 @@ from typing import Any
 
 from ops.mesh.nodes import free_port
 from tests.upgrade import surface
+from tests.upgrade.record_garage import leave_text_waiting, record_garage, store_garage
 from tests.upgrade.record_launch import contest_item, record_launch, store_launch
 from tests.upgrade.released import Released
 from tests.upgrade.replay import (
     BANK,
     CHANGED_SESSIONS,
+    EIGHTH,
     FIFTH,
     FIRST,
     FOURTH,
@@ -515,6 +517,7 @@ def record(commit: str, venv: Path, root: Path) -> None:
             store_sixth_kinds(*nodes)
         if commit in since(SEVENTH):
             store_launch({"a": a, "b": b})
+        garage = store_garage(a, b) if commit in since(EIGHTH) else {}
         if has_keyring:
             ids |= store_fourth_kinds(a, b)
         a.post("/api/memory/recall", agent_id="ann", query="trout")
@@ -539,6 +542,10 @@ def record(commit: str, venv: Path, root: Path) -> None:
         launch = {}
         if commit in since(SEVENTH):
             launch = {node.workspace.name: record_launch(node) for node in (a, b)}
+        if commit in since(EIGHTH):
+            garage |= record_garage(b)
+            leave_text_waiting(b)
+        if commit in since(SEVENTH):
             b.stop()
             contest_item(a)
 
@@ -558,7 +565,7 @@ def record(commit: str, venv: Path, root: Path) -> None:
 
         a.configure(network={"port": a.port})
         a.start()
-        answers = {"ids": ids, "members": members, "launch": launch}
+        answers = {"ids": ids, "members": members, "launch": launch, "garage": garage}
         answers |= record_answers(a, ids, commit)
         text = json.dumps(answers, ensure_ascii=False, indent=1).replace(str(root), "/srv/mnemesh")
         (target / "answers.json").write_text(text + "\n")

@@ -23,7 +23,8 @@ FOURTH = "ad64d274"
 FIFTH = "50ebb5d7"
 SIXTH = "3cc63505"
 SEVENTH = "b29d1d19"
-COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH)
+EIGHTH = "a7af2228"
+COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH)
 SPOOLED = "The deploy key is in the blue folder"
 """A prompt that waits in the spool, from 0.3 on."""
 SHOP, BANK = "example.com/acme/shop", "example.com/acme/bank"

@@ -25,6 +25,7 @@ from tests.upgrade.launch import AGENTS, HOME, PROJECT, RETIRED, USER, shared_it
 from tests.upgrade.replay import SEVENTH, Caller, replay, since, until
 
 pytestmark = pytest.mark.slow
+for_each_release = pytest.mark.parametrize("mesh", since(SEVENTH), indirect=True)
 
 
 @dataclass
@@ -69,12 +70,15 @@ def alone(
             yield started
 
 
-@pytest.fixture(params=since(SEVENTH))
+@pytest.fixture
 def mesh(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[dict[str, Member]]:
-    """The members `a` and `b` by name, once they have compared what they hold."""
-    commit = request.param
+    """The members `a` and `b` by name, once they have compared what they hold.
+
+    A mesh is slow to start, so it is that of 0.7 unless a test is marked `for_each_release`.
+    """
+    commit = getattr(request, "param", SEVENTH)
     files = unpack(commit, tmp_path_factory.mktemp(commit))
     with programs("a", "b") as (first, second):
         install(files / "a", first, name="a", listen=first.address, **launch.COPIES)
@@ -131,6 +135,7 @@ def test_the_rules_still_delete_what_is_due_and_nothing_else(mesh: dict[str, Mem
     until(lambda: a.texts() == b.texts() == before)
 
 
+@for_each_release
 def test_what_a_mistaken_rule_has_deleted_is_recovered_on_both_nodes(
     mesh: dict[str, Member],
 ) -> None:
@@ -171,6 +176,7 @@ def test_subscriptions_keep_their_deliveries_and_numbers(alone: Member) -> None:
         assert launch.resume(alone.node.workspace, watch, after=position) == later
 
 
+@for_each_release
 def test_a_resumed_watch_gets_what_was_shared_since_the_upgrade(mesh: dict[str, Member]) -> None:
     wanted = {
         "subject": "The battery packs need new battery cells",
@@ -311,6 +317,7 @@ def test_the_private_data_of_a_user_stays_with_its_agent(mesh: dict[str, Member]
             assert texts_of(each.http, agent) & {*private, *run_texts(USER)} == set()
 
 
+@for_each_release
 def test_a_user_is_erased_on_both_nodes_and_the_run_without_a_user_stays(
     mesh: dict[str, Member],
 ) -> None:

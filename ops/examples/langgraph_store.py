@@ -19,10 +19,10 @@ from langgraph.prebuilt import ToolNode, tools_condition
 from langgraph.store.base import BaseStore
 
 from mnemesh.adapters.langgraph import MnemeshStore
-from mnemesh.client import BlockingClient
+from mnemesh.client import BlockingClient, conversation
 
 QUESTION = "When does the ferry to Bergen leave?"
-ANSWERS = ("users", "ann", "answers")
+ANSWERS = ("answers",)
 
 
 def build(model: BaseChatModel, client: BlockingClient, store: BaseStore) -> Any:
@@ -67,10 +67,11 @@ def script() -> BaseChatModel:
 
 
 def main(workspace: str | Path | None = None, agent: str | None = None) -> list[str]:
-    """Ask twice; returns the texts of all messages. The second answer comes from the store."""
+    """Ask twice for Ann; returns the texts of all messages. The store has the second answer."""
     with (
-        BlockingClient(workspace, agent=agent) as client,
-        MnemeshStore(workspace, agent=agent) as store,
+        BlockingClient(workspace, agent=agent, require_user=True) as client,
+        MnemeshStore(workspace, agent=agent, require_user=True) as store,
+        conversation(user_id="ann"),
     ):
         graph = build(script(), client, store)
         states = [graph.invoke({"messages": [("user", QUESTION)]}) for _ in range(2)]

@@ -23,7 +23,10 @@ ALLERGY = "I'm allergic to wool"
 
 
 async def talk(address: str, chat: ChatServer) -> None:
-    async with open_client(address) as memory, httpx.AsyncClient(base_url=chat.url) as api:
+    async with (
+        open_client(address, require_user=True) as memory,
+        httpx.AsyncClient(base_url=chat.url) as api,
+    ):
         site = httpx.ASGITransport(Chat(memory, api, "scripted").app())
         ann, bob = (httpx.AsyncClient(transport=site, base_url="http://chat") for _ in range(2))
         assert (await ann.get("/profile")).status_code == 401

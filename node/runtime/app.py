@@ -58,6 +58,7 @@ from storage.rows.local import issued_tokens, node_files, node_state
 from storage.rows.local.node_files import SealedFiles
 from storage.rows.local.node_state import ClockStart, read_reserve
 from storage.rows.memory import memories
+from storage.rows.mesh import feeds
 from storage.rows.mesh.registry import LiveAccess
 from storage.rows.privacy import providers
 from storage.rows.search import full_text
@@ -248,6 +249,7 @@ async def load_state(services: Services) -> None:
 
 async def settle_state(services: Services) -> None:
     """Load the agents of an active node, and finish the changes that its last run left undone."""
+    await services.db.transact(feeds.skip_lost)
     await services.registry.load()
     await services.workers.model_switch.load()
     # Stops hosting agents whose card (signed record of their host node) shows that they have moved.

@@ -100,7 +100,7 @@ async def _catch_up(db: Database, node: LocalNode, log: DeletionLog) -> int:
     applied = 0
     while entries := await trio.to_thread.run_sync(log.after, position, PAGE):
         if not applied:
-            await db.transact(node_state.skip_deletion_numbers)
+            await db.transact(node_state.skip_lost_numbers)
         for position, steps in entries:
             await db.transact(_apply_entry, node, log.key, position, steps, outlook)
         applied += sum(bool(steps) for _, steps in entries)

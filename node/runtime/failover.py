@@ -57,7 +57,7 @@ async def accept_rollback(workspace: Workspace, db: Database) -> None:
     """Bring clock and ledger of a database that `watch` found to be older up to the files."""
     if not (workspace.ledger / WENT_BACK).exists():
         return
-    await db.transact(node_state.skip_deletion_numbers)
+    await db.transact(node_state.skip_lost_numbers)
     await db.transact(node_state.adopt_reserve, node_state.reserve_in_file(workspace.ledger))
     copied = await trio.to_thread.run_sync(journal.last_copied, workspace.ledger)
     if not await db.read(_has_entry, *copied):

@@ -61,7 +61,7 @@ async def follow(
     """The feed after delivery number `after`, or after the latest one when None.
 
     Without a `wish`, the agent's interests decide. Raises UnknownSequence for a number above the
-    latest one, since the feed would skip every delivery up to it.
+    latest one or from a history that a restore has lost, since the feed would skip deliveries.
     """
     kind = FeedWithRemovals if wish is not None and wish.removals else Feed
     feed = kind(context, agent, after or 0, wish)
@@ -99,8 +99,8 @@ class Feed:
     async def start(self, after: int | None) -> None:
         """Check the position, or find it. Raises as `follow`."""
         first = 0 if self._wish is None else FIRST_POSITION
-        head = await self._context.db.read(feeds.head, self.id, max(self.after, first))
-        if head is None or self.after > head.delivered:
+        head = await self._context.db.read(feeds.head, self.id, self.after, first)
+        if head is None:
             raise UnknownSequence
         if after is None:
             self.after = head.delivered
@@ -205,8 +205,6 @@ class FeedWithRemovals(Feed):
         made = WatchedMemories(context, context.subscriptions.listener(self.id))
         self._watched = context.deliveries.watched.setdefault(self.id, made)
         head = await self._head()  # first, since new numbers would cover up a wrong one
-        if self.after > head.delivered:
-            raise UnknownSequence
         self.missed = head.missed
         if after:
             return

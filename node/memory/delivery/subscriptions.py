@@ -51,8 +51,9 @@ PAGE: Final = 250
 
 
 class UnknownSequence(InvalidInput):
-    """This watch has no delivery of that number. The number is from another node, from a replaced
-    database or from a watch with other subjects or filters, or the watch was erased."""
+    """This watch has no delivery of that number. The number is from another node, from a history
+    that a restore has lost or from a watch with other subjects or filters, or the watch was erased.
+    """
 
     code = "unnumbered"
 

@@ -188,6 +188,7 @@ CREATE TABLE public.memories (
     replaced boolean DEFAULT false NOT NULL,
     deleted_cause text,
     put_hlc bigint,
+    former_ids bytea[],
     CONSTRAINT memories_agent_epoch_check CHECK ((agent_epoch >= 1)),
     CONSTRAINT memories_importance_check CHECK (((importance >= (0)::double precision) AND (importance <= (1)::double precision))),
     CONSTRAINT memories_kind_check CHECK ((kind = ANY (ARRAY['cell'::text, 'l1'::text, 'l2'::text, 'beacon'::text, 'agent'::text]))),
@@ -355,6 +356,13 @@ BEGIN
     WHERE entities.id = l.id;
     RETURN NULL;
 END $$;
+
+CREATE FUNCTION public.delivery_floor() RETURNS bigint
+    LANGUAGE sql STABLE
+    SET search_path TO 'pg_catalog', 'public'
+    AS $$
+    SELECT coalesce((SELECT convert_from(value, 'UTF8')::bigint FROM node_state WHERE key = 'delivery_floor'), 0)
+$$;
 
 CREATE FUNCTION public.dot_product(a public.halfvec, b public.halfvec) RETURNS double precision
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
@@ -1216,10 +1224,11 @@ CREATE TABLE public.agents (
     read_policy text DEFAULT 'isolated'::text NOT NULL,
     policy_group text,
     project_id public.id16,
-    delivered bigint DEFAULT 0 NOT NULL,
+    delivered bigint DEFAULT public.delivery_floor() NOT NULL,
     purged_number bigint DEFAULT 0 NOT NULL,
     purged_at timestamp with time zone,
     retired boolean DEFAULT false NOT NULL,
+    lost_numbers int8multirange DEFAULT int8multirange(int8range((0)::bigint, public.delivery_floor(), '()'::text)) NOT NULL,
     CONSTRAINT agents_check CHECK (((read_policy <> 'group'::text) OR (policy_group IS NOT NULL))),
     CONSTRAINT agents_read_policy_check CHECK ((read_policy = ANY (ARRAY['isolated'::text, 'shared'::text, 'group'::text])))
 );
@@ -2272,11 +2281,12 @@ CREATE TABLE public.subscriptions (
     user_id text,
     since bigint NOT NULL,
     covered_until timestamp with time zone NOT NULL,
-    delivered bigint DEFAULT 1 NOT NULL,
+    delivered bigint DEFAULT (public.delivery_floor() + 1) NOT NULL,
     purged_number bigint DEFAULT 0 NOT NULL,
     purged_at timestamp with time zone,
     rights bytea,
-    used_at timestamp with time zone
+    used_at timestamp with time zone,
+    lost_numbers int8multirange DEFAULT int8multirange(int8range((0)::bigint, (public.delivery_floor() + 1), '()'::text)) NOT NULL
 );
 ALTER TABLE ONLY public.subscriptions ALTER COLUMN user_id SET STATISTICS 0;
 
@@ -2767,6 +2777,8 @@ CREATE INDEX memories_decided ON public.memories USING btree (agent_id, id) WHER
 CREATE INDEX memories_deleted ON public.memories USING btree (deleted_at, id) WHERE (deleted_at IS NOT NULL);
 
 CREATE INDEX memories_expires ON public.memories USING btree (expires_at) WHERE ((expires_at IS NOT NULL) AND (deleted_at IS NULL));
+
+CREATE INDEX memories_former_ids ON public.memories USING gin (former_ids) WITH (fastupdate=off) WHERE (former_ids IS NOT NULL);
 
 CREATE INDEX memories_general ON public.memories USING btree (agent_id, created_at DESC, first_hlc DESC) WHERE public.is_general(user_id);
 

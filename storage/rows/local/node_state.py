@@ -20,7 +20,7 @@ import trio
 from storage.durable_files import write_file
 from storage.errors import StartRefused
 from storage.identity.clock import HybridClock, from_bytes, from_millis, millis, to_bytes, wall_ms
-from storage.model import Hlc, MemoryId, NodeId
+from storage.model import Hlc, MemoryId, NodeId, to_ms
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import load
 
@@ -59,10 +59,12 @@ TICKETS = "ticket:"
 """The prefix of the keys of issued tickets."""
 USED_TICKETS = "used_ticket:"
 """The prefix of the keys of the tickets with which this node has joined."""
+DELIVERY_FLOOR = "delivery_floor"
+"""The key with the number, as text, from which all feeds count since the last restore."""
 GAP = 1_000_000_000
-"""Upper bound on the number of deletions on a node between a backup and its restore."""
+"""Upper bound on a node's deletions, or a feed's deliveries, between a backup and its restore."""
 NUMBERS_PER_MS = 1_000
-"""Upper bound on the diffs and deletion records that a node stores in a millisecond."""
+"""Upper bound on the diffs, deletion records or deliveries that a node stores in a millisecond."""
 
 
 class DatabaseRestored(StartRefused):
@@ -181,7 +183,7 @@ async def mark_restored(tx: Tx, *, catch_up: bool) -> None:
     With `catch_up`, the node serves only after it has the deletions of its peers. Without it, any
     such wait (quarantine) that an earlier start began ends.
     """
-    await skip_deletion_numbers(tx)
+    await skip_lost_numbers(tx)
     await tx.execute(SQL.drop_prefix, prefix=TICKETS)  # they may have been used or revoked since
     if catch_up:
         await put(tx, RESTORED, b"1")
@@ -193,9 +195,18 @@ async def mark_restored(tx: Tx, *, catch_up: bool) -> None:
             await put(tx, SERVES_OUTDATED, b"1")
 
 
-async def skip_deletion_numbers(tx: Tx) -> None:
-    """Make sure that an older database reuses no sequence number that peers have seen."""
+async def skip_lost_numbers(tx: Tx) -> None:
+    """Make sure that an older database reuses no number that peers or watchers have seen.
+
+    The floor of deliveries follows the clock, so that two restores of one backup get different
+    ones. It fits into a JavaScript number until the year 2255. The database may be of any release,
+    so `feeds.skip_lost` applies the floor at the next start.
+    """
     await tx.fetchval(SQL.skip_numbers, gap=GAP)
+    earlier_floor = int(await get(tx, DELIVERY_FLOOR) or 0)
+    now_ms = to_ms(datetime.now(UTC))
+    floor = max(earlier_floor + GAP, now_ms * NUMBERS_PER_MS)
+    await put(tx, DELIVERY_FLOOR, b"%d" % floor)
 
 
 async def number_from_time(tx: Tx, now_ms: int) -> None:

@@ -83,10 +83,22 @@ async def having_had(tx: Tx, memory_id: MemoryId) -> set[FeedId]:
     return {row["recipient"] for row in await tx.fetch(SQL.having_had, memory_id=memory_id)}
 
 
-async def head(tx: Tx, feed: FeedId, after: int) -> Head | None:
-    """The state of a feed; None if it does not exist."""
-    row = await tx.fetchrow(SQL.head, feed=feed, after=after)
+async def head(tx: Tx, feed: FeedId, position: int, first: int) -> Head | None:
+    """The state of a feed whose deliveries follow the number `first`, as seen from a position.
+
+    None if the feed does not exist, has not come that far, or has lost the position in a restore.
+    """
+    row = await tx.fetchrow(SQL.head, feed=feed, position=position, after=max(position, first))
     return None if row is None else Head(*row)
+
+
+async def skip_lost(tx: Tx) -> None:
+    """After a restore, move all feeds past the numbers that the lost history may have issued.
+
+    Call it before anything is delivered. It changes nothing unless `node_state.skip_lost_numbers`
+    has run since the last call.
+    """
+    await tx.execute(SQL.skip_lost)
 
 
 async def delivered(

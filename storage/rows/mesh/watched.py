@@ -110,9 +110,9 @@ async def news(
     ]
 
 
-async def head(tx: Tx, feed: FeedId, after: int) -> Head | None:
+async def head(tx: Tx, feed: FeedId, position: int) -> Head | None:
     """As `feeds.head`. Purged notices are not counted, so `missed` is 1 if there are any."""
-    row = await tx.fetchrow(SQL.head, feed=feed, after=after)
+    row = await tx.fetchrow(SQL.head, feed=feed, position=position)
     return None if row is None else Head(*row)
 
 

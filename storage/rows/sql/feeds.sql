@@ -68,11 +68,35 @@ SELECT DISTINCT recipient FROM deliveries WHERE memory_id = :memory_id AND recip
 
 -- name: head
 -- The number of a feed's newest delivery, how many of those after a number were purged, and whether any was skipped.
+-- No row unless the feed has issued the position. No delivery has a lost number, or the one that follows those.
 SELECT f.delivered, greatest(0, f.purged_number - :after::bigint - (
            SELECT count(*) FROM deliveries d
-           WHERE d.recipient = f.id AND d.number > :after::bigint AND d.number <= f.purged_number)) AS missed,
+           WHERE d.recipient = f.id AND d.number > :after::bigint AND d.number <= f.purged_number
+       ) - (
+           SELECT coalesce(sum(upper(lost) - greatest(lower(lost) - 1, :after::bigint)), 0)::bigint
+           FROM unnest(f.lost_numbers) AS lost WHERE upper(lost) BETWEEN :after::bigint AND f.purged_number
+       )) AS missed,
        EXISTS (SELECT FROM deliveries d WHERE d.recipient = f.id AND d.passed_over) AS has_passed_over
-FROM {feed_heads} f WHERE f.id = :feed::bytea;
+FROM {feed_heads} f WHERE f.id = :feed::bytea AND {has_issued};
+
+-- name: skip_lost
+-- Let the feeds that are below the floor go on from there. The news of a watch with removals is numbered again behind
+-- it: in the lost history some had moved to later numbers, so a watcher can be past news that it has never read.
+WITH of_agents AS (
+    UPDATE agents SET delivered = delivery_floor(),
+        lost_numbers = lost_numbers + int8multirange(int8range(delivered, delivery_floor(), '()'))
+    WHERE delivered < delivery_floor()
+), of_subscriptions AS (
+    UPDATE subscriptions s
+    SET delivered = delivery_floor() + (SELECT count(*) FROM watched_memories w WHERE w.subscription = s.id),
+        lost_numbers = lost_numbers + int8multirange(int8range(delivered, delivery_floor(), '()'))
+    WHERE delivered < delivery_floor() RETURNING id
+), news AS (
+    SELECT subscription, memory_id, row_number() OVER (PARTITION BY subscription ORDER BY number) AS place
+    FROM watched_memories WHERE subscription IN (SELECT id FROM of_subscriptions)
+)
+UPDATE watched_memories w SET number = (SELECT delivery_floor()) + n.place
+FROM news n WHERE (w.subscription, w.memory_id) = (n.subscription, n.memory_id);
 
 -- name: delivered
 -- Deliveries of a feed after a number, with the memory where the agent may see it now. The page

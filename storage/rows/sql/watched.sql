@@ -66,9 +66,9 @@ WHERE s.before <= :room
 ORDER BY s.number;
 
 -- name: head
--- The newest number of a subscription, and whether notices after a number were purged.
-SELECT delivered, (:after::bigint > 0 AND purged_number > :after::bigint)::integer AS missed
-FROM subscriptions WHERE id = :feed;
+-- The newest number of a subscription, and whether notices after a position were purged. No row unless it has issued that.
+SELECT delivered, (:position::bigint > 0 AND purged_number > :position::bigint)::integer AS missed
+FROM subscriptions f WHERE id = :feed AND {has_issued};
 
 -- name: purge
 -- Delete old notices, and the rows of subscriptions that are gone.

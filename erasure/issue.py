@@ -35,6 +35,7 @@ from erasure.offline.schema import (
     NOT_OF_USER,
     NOT_SELECTED,
     OTHER_BACKUPS,
+    REVOKED_EARLIER,
     Graph,
     ReceiptStatus,
     RecipientStatus,
@@ -462,6 +463,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
                 f"node {one}, which was not asked: it last ran a release without users"
                 for one in row.config.get("without_users", ())
             ),
+            *(f"node {one}, {REVOKED_EARLIER}" for one in row.config.get("revoked", ())),
             *((PROJECT_AGENTS,) if row.kind == ScopeKind.PROJECT else ()),
             *(
                 f"node {one}, which was not searched completely"

@@ -115,6 +115,7 @@ class Leftover:
     node_id: NodeId | None = None
     agent: str | None = None
     project: str | None = None
+    former_name: str | None = None  # of a revoked node, which the members' names lack
 
     @property
     def known(self) -> bool:
@@ -145,7 +146,7 @@ class ErasureStatus:
     found_nothing: bool = False  # neither here nor on a peer that has answered
     confirmed: bool | None = None  # see `progress.is_confirmed`; None without an erasure
     # Only for a user, and only once the node and its members were searched for the id:
-    complete: bool | None = None  # confirmed, and without leftovers; None if `confirmed` is
+    complete: bool | None = None  # without leftovers; None if `confirmed` is
     leftovers: tuple[Leftover, ...] | None = None
     # Only in the answer to a request for a user:
     related: tuple[str, ...] = ()  # the ids of further erasures that it began, one for each agent
@@ -153,9 +154,9 @@ class ErasureStatus:
     other_spellings: tuple[str, ...] = ()  # of the user's id, whose data stays; never stored
 
     @property
-    def leaves_data(self) -> bool:
-        """Whether data for the user is known to be left that no legal hold explains."""
-        return any(each.cause == "stored" for each in self.leftovers or ())
+    def leftover_causes(self) -> frozenset[LeftoverCause]:
+        """The reasons for which data of the user is or may be left."""
+        return frozenset(each.cause for each in self.leftovers or ())
 
 
 class InvalidScope(InvalidInput):
@@ -439,7 +440,7 @@ async def _insert_intent(
             requested_at=min(request.requested_at or now, now),  # a date may be ahead of UTC
             due_by=(request.requested_at or now) + timedelta(milliseconds=ctx.settings.due_ms),
             started_at=now,
-            config=ctx.run_settings() | await _request_details(tx, node, request) | group,
+            config=ctx.run_settings() | await _request_details(tx, ctx, request) | group,
             intent_seq=seq,
             request_digest=hashes.request_digest(leaf_key, request.request_id),
             requester=request.requester.hex() if request.requester else None,
@@ -461,18 +462,21 @@ async def _insert_intent(
     return True
 
 
-async def _request_details(tx: Tx, node: LocalNode, request: EraseRequest) -> dict[str, object]:
+async def _request_details(tx: Tx, ctx: ErasureContext, request: EraseRequest) -> dict[str, object]:
     """Details of the request to store with the erasure.
 
     For a selection: the scope that it was made in, whose privacy officers may read the erasure,
     and the nodes that were not searched or did not find all memories. For a user: that scope
-    too, and the members that are not asked. Otherwise: the approver.
+    too, and the present and former members that are not asked. Otherwise: the approver.
     """
+    node = ctx.node
     if isinstance(request.scope, UserScope):
         old = await user_scopes.without_users(tx, await users.members(tx, node, request.scope))
+        revoked = await users.revoked_members(tx, ctx, request.scope)
         return {
             "within": node.handle(request.bound or request.scope.owner).hex(),
             "without_users": [each.hex() for each in old],
+            "revoked": sorted(each.hex() for each in revoked),
         }
     if request.scope.kind is not ScopeKind.SELECTION:
         return {"approver": request.approver.hex()} if request.approver else {}

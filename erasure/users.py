@@ -41,6 +41,7 @@ from storage.rows.deletion.scopes import ScopeRow
 from storage.rows.deletion.tombstones import Fence
 from storage.rows.deletion.user_scopes import LostIntent
 from storage.rows.memory import memories
+from storage.rows.mesh import former_members
 from storage.user_scope import UserScope, masked
 
 MAX_PROJECTS = 64
@@ -209,6 +210,14 @@ async def members(tx: Tx, node: LocalNode, user: UserScope) -> set[NodeId]:
     bounds = scopes.Bounds("", None, None, 0)
     found = await erasures.recipient_nodes(tx, await user_scopes.projects(tx, user), bounds)
     return found.keys() - {node.node_id}
+
+
+async def revoked_members(tx: Tx, ctx: ErasureContext, user: UserScope) -> set[NodeId]:
+    """The former members that may have data in the scope."""
+    concerned = await user_scopes.projects(tx, user)
+    known = ctx.access.current.projects
+    projects = [known[each] for each in concerned if each in known]
+    return {each.node_id for each in await former_members.unwiped(tx, projects, ctx.node.node_id)}
 
 
 async def may_have_data(tx: Tx, node: LocalNode, user: UserScope) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -75,7 +75,17 @@ LEVELS: Final[Mapping[str, str]] = MappingProxyType(
 
 DATA_IS_LEFT: Final = "The user is not erased completely: some agents still have data for this id."
 EXACT_IDS: Final = "Ids are compared exactly, so check the spelling, capital letters and spaces."
-"""Follows each statement that nothing was found for a user."""
+"""Follows the statement that nothing was found for a user, unless a node could not be asked."""
+DATA_MAY_BE_LEFT: Final = (
+    "The user may not be erased completely: a revoked node may still have data for this id."
+)
+
+
+def leftover_headline(causes: Collection[str]) -> str | None:
+    """What replaces the headline of a user's documents, which speak only of what they cover."""
+    if "stored" in causes:
+        return DATA_IS_LEFT
+    return DATA_MAY_BE_LEFT if "revoked" in causes else None
 
 
 def count_lines(counts: Mapping[str, int], levels: Mapping[str, str] | None = None) -> list[str]:

@@ -87,6 +87,8 @@ NOT_OF_USER = (
 """What the erasure of a user does not cover."""
 OTHER_BACKUPS = "backups that other programs made, such as snapshots of the disk"
 """Listed in `not_covered` by a node that has made no backups, or only encrypted ones."""
+REVOKED_EARLIER = "which was not asked: it was revoked before the request"
+"""Follows a node in `not_covered` of a user's erasure."""
 BASES = frozenset(
     {f"gdpr-17-1-{letter}" for letter in "abcdef"} | {"contract", "retention", "other"}
 )

@@ -13,7 +13,14 @@ from typing import Any, Final
 from erasure.offline.crosscheck import Crosscheck, SignedDocument
 from erasure.offline.glossary import EXACT_IDS
 from erasure.offline.report import Outcome, PendingKind, Summary
-from erasure.offline.schema import FENCE, OTHER_BACKUPS, AddendumKind, Doc, RecipientStatus
+from erasure.offline.schema import (
+    FENCE,
+    OTHER_BACKUPS,
+    REVOKED_EARLIER,
+    AddendumKind,
+    Doc,
+    RecipientStatus,
+)
 
 SCOPES: Final = {
     "agent": "the data of an agent",
@@ -82,7 +89,8 @@ def summarise(documents: Crosscheck) -> Summary:
     if _found_nothing(documents) and documents.certificate.predicate["scope"]["kind"] == "user":
         if summary.outcome is Outcome.UNFINISHED:
             summary.headline += " Nothing was found so far."
-        summary.headline += f" {EXACT_IDS}"
+        if not has_lost_nodes:  # those may have the data, under this very id
+            summary.headline += f" {EXACT_IDS}"
     _lost_nodes(documents, summary)
     left_of_data = len(summary.left)
     _evidence(documents, summary)
@@ -92,14 +100,16 @@ def summarise(documents: Crosscheck) -> Summary:
 
 
 def count_lost_nodes(documents: Crosscheck) -> int:
-    """The number of nodes that were revoked before they answered."""
+    """The number of nodes that were revoked before they answered, or before they were asked."""
     later = [documents.closure, *documents.addenda.get(documents.certificate.node_id, ())]
     statuses = {
         entry["node_id"]: entry["status"]
         for one in filter(None, later)
         for entry in one.predicate["recipients"]
     }
-    return [*statuses.values()].count(RecipientStatus.EXPELLED)
+    not_covered = documents.certificate.predicate["not_covered"]
+    unasked = [each for each in not_covered if each.endswith(REVOKED_EARLIER)]
+    return [*statuses.values()].count(RecipientStatus.EXPELLED) + len(unasked)
 
 
 def retained_text(one: Mapping[str, Any]) -> str:
@@ -154,11 +164,12 @@ def _later_deletions(documents: Crosscheck, summary: Summary) -> None:
 
 
 def _other_nodes(documents: Crosscheck, summary: Summary) -> None:
+    recipients = documents.certificate.predicate["recipients"]["n"]
     if not _waits_for_nodes(documents):
         if documents.receipts:
             others = counted(len(documents.receipts), "other node")
             summary.done.append(f"{others} confirmed the erasure with a signed receipt.")
-        elif not documents.certificate.predicate["recipients"]["n"]:
+        elif not (recipients or count_lost_nodes(documents)):
             summary.done.append("No other node had to be asked.")
     else:
         # A peer lacks the receipts of the other peers, even if all of them have answered.

@@ -934,6 +934,22 @@ class Api:
             is_read=False,
         )
 
+    async def declare_wiped(
+        self, name: str, *, node_id: str, undo: bool | None = None
+    ) -> types.NodeWiped:
+        """Declare that a revoked node has no data of a project any more.
+
+        A node that was revoked from the project `name`, by its last name or its id.
+
+        HTTP: `POST /api/projects/{name}/wiped`. Access: admin.
+        """
+        return await self._invoke(
+            "declare_wiped",
+            mnemesh.types.NodeWiped,
+            {"name": name, "node_id": node_id, "undo": undo},
+            is_read=False,
+        )
+
     async def delete(
         self,
         *,

@@ -37,6 +37,7 @@ ROUTES: Final = {
     "context": ("POST", "/api/context"),
     "copies": ("GET", "/api/memory/{id}/copies"),
     "create_project": ("POST", "/api/projects"),
+    "declare_wiped": ("POST", "/api/projects/{name}/wiped"),
     "delete": ("POST", "/api/memory/delete"),
     "delete_items": ("POST", "/api/items/delete"),
     "describe": ("GET", "/openapi.json"),

@@ -841,9 +841,9 @@ class ErasureInfo(Record, frozen=True, kw_only=True):
     for the `related` erasures. It is null without an erasure, and if another node took the request.
     The state `closed` says less: an erasure also closes without a node that is overdue or revoked.
 
-    For a user, `complete` is true only if the request is confirmed, and neither this node nor
-    another member of the project has data under that id now. Otherwise `leftovers` says why. It is
-    null where `confirmed` is; the `leftovers` of a dry run are what the erasure would leave.
+    For a user, `complete` is true only if every member of the project has erased its part, none has
+    data under that id now, and each revoked node is declared wiped. Otherwise `leftovers` says why.
+    It is null where `confirmed` is; the `leftovers` of a dry run are what the erasure would leave.
 
     A request for a user also gets `related`, the further erasures that it began, and
     `other_agents`, whose data for the same user on this node it leaves. It also leaves the data of
@@ -1059,6 +1059,9 @@ class ExportLine(Record, frozen=True, kw_only=True):
     source_visibility: str | None = None
     session: ExportedSession | None = None
     hints: list[str] | None = None
+    former_ids: list[str] | None = None
+    corrects: list[str] | None = None
+    corrected_by: str | None = None
     user_id: str | None = None
     node: str | None = None
 
@@ -1477,6 +1480,9 @@ class ImportLine(TypedDict, total=False):
     superseded_by: str
     superseded_at: datetime | date | str
     version: str
+    former_ids: Sequence[str]
+    corrects: Sequence[str]
+    corrected_by: str
     session: ImportedSession
     hints: Sequence[str]
     to_agent: str
@@ -2279,6 +2285,14 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     version: str
     erased_bytes: ErasedBytes | None = None
     model_switch: SwitchInfo | None = None
+
+
+class NodeWiped(Record, frozen=True, kw_only=True):
+    """A revoked node, and whether it is declared wiped now."""
+
+    node_id: str
+    name: str | None
+    wiped: bool
 
 
 class OwnFilters(TypedDict, total=False):

@@ -250,6 +250,27 @@ def project_revoke(node: Node, name: str, node_id: str, keep: bool | None, yes: 
         )
 
 
+@project.command("wiped")
+@click.argument("name")
+@click.argument("node_id", metavar="NODE")
+@click.option("--undo", is_flag=True, help="Withdraw the declaration.")
+@with_node
+def project_wiped(node: Node, name: str, node_id: str, undo: bool) -> None:
+    """Declare that a revoked node's data is destroyed.
+
+    A revoked node cannot be asked to erase, so each erasure of a user names it and is not complete.
+    Run this once its disks and backups are wiped, on each node that takes such requests. Nothing
+    checks the declaration. NODE is its last name or its id.
+
+    \b
+    Example:
+      mnemesh project wiped team laptop
+    """
+    answer = node.call(Api.declare_wiped, name, node_id=node_id, undo=undo)
+    state = "wiped" if answer["wiped"] else "not wiped"
+    click.echo(safe(f"{state}  {answer['node_id']}  {answer['name'] or ''}".rstrip()))
+
+
 def _memories(answer: dict[str, Any]) -> str:
     return "1 memory" if answer["memories"] == 1 else f"{answer['memories']:,} memories"
 

@@ -14,7 +14,7 @@ import msgspec
 
 from erasure.erasure_context import State
 from erasure.offline.schema import BASES, RecipientStatus
-from erasure.requests import ErasureStatus
+from erasure.requests import ErasureStatus, LeftoverCause
 from storage.rows.privacy.subject_requests import SubjectRequest
 
 WIDTH: Final = 76
@@ -52,6 +52,11 @@ STILL_STORED: Final = (
     "[Data is still stored under the person's id. Erase what `mnemesh erasure status` names, and "
     "draft this letter again, or explain here why the data stays.]"
 )
+NOT_ALL_ASKED: Final = (
+    "We have deleted all data that we found. The enclosed certificate states what the search "
+    "covered. [A revoked node could not be searched, and may still have data. Do what `mnemesh "
+    "erasure status` says and draft this letter again, or explain here what became of that node.]"
+)
 GROUNDS: Final[Mapping[str, str]] = {
     "gdpr-17-3-a": (
         "the data is needed to exercise the right of freedom of expression and information "
@@ -83,7 +88,7 @@ class RequestFile(msgspec.Struct, frozen=True):
     request: SubjectRequest
     erasures: Sequence[ErasureStatus]
     is_held_by_peers: bool  # a legal hold keeps records at another node
-    leaves_data: bool = False  # agents that no erasure covers have data for an erased user
+    leftover_causes: frozenset[LeftoverCause] = frozenset()  # of an erased user
 
     @property
     def found_nothing(self) -> bool:
@@ -126,8 +131,11 @@ def _paragraphs(found: RequestFile) -> Iterator[str]:
     if request.decision is None:
         yield from _pending(request)
         return
-    if request.decision != "refused" and found.leaves_data:
+    if request.decision != "refused" and "stored" in found.leftover_causes:
         yield STILL_STORED
+    elif request.decision != "refused" and "revoked" in found.leftover_causes:
+        yield NOT_ALL_ASKED
+        yield from _erasures(found)
     elif request.decision != "refused":
         yield NOTHING_FOUND if found.found_nothing else DONE[article]
         yield from _erasures(found)

@@ -71,6 +71,7 @@ async def take_tour(edge: Edge, folder: Path) -> dict[str, list[httpx.Response]]
     await _node(ask)
     await _membership(ask)
     await ask("POST /api/projects/{name}/revoke", name="red", node_id=peer)
+    await ask("POST /api/projects/{name}/wiped", name="red", node_id=peer)
     return ask.responses
 
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from hashlib import sha256
+from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 
 from erasure import driver
+from tests.support.memory import other_identity
 from tests.support.services import Edge
 
 ANN, BOB = "zanzibar.ann@example.org", "bob@example.org"
@@ -40,6 +42,16 @@ async def erase(edge: Edge, **fields: Any) -> Any:
     erasure_id = answer.json()["erasure_id"]
     await driver.drive(edge.services.erasure, erasure_id)
     return (await edge.get(f"/api/erasures/{erasure_id}")).json()
+
+
+async def revoke_a_node(edge: Edge, project: str, folder: Path) -> str:
+    """Admit a new node to a project and revoke it; returns its id."""
+    keys = other_identity(folder / "revoked")
+    node_id = keys.node().node_id.hex()
+    certificate = (keys.folder / "node.crt").read_text(encoding="ascii")
+    await ok(edge, f"/api/projects/{project}/admit", {"certificate_pem": certificate})
+    await ok(edge, f"/api/projects/{project}/revoke", {"node_id": node_id})
+    return node_id
 
 
 def traces_of(user: str) -> list[bytes]:

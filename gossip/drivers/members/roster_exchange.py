@@ -46,6 +46,7 @@ from storage.identity.rotation import open_chain
 from storage.model import NodeId, ProjectId
 from storage.postgres.pool import Database, Tx
 from storage.rows.local import node_state
+from storage.rows.mesh import former_members
 
 log = logging.getLogger(__name__)
 
@@ -75,7 +76,7 @@ class RosterExchange:
             first = public_bytes(node.identity.private_key)
             roster.follow(node.node_id, open_chain(node.node_id, first, wires))
         for key in await load_records(replica.db, roster, replica.access.current):
-            await replica.db.transact(node_state.drop, key)
+            await replica.db.transact(_keep_only_name, key)
         for key, peer in (await replica.db.read(node_state.with_prefix, REMOVED)).items():
             roster.removed_by[bytes.fromhex(key.removeprefix(REMOVED))] = peer
         if saved := await replica.db.read(node_state.get, CONTACTS):
@@ -252,6 +253,14 @@ async def load_records(db: Database, roster: Roster, access: AccessList) -> list
         except Unverifiable:
             stale.append(key)
     return stale
+
+
+async def _keep_only_name(tx: Tx, key: str) -> None:
+    """Delete the record of a revoked node. Erasures still say by name that it may have data."""
+    if wire := await node_state.get(tx, key):
+        record = records.decode(records.parse_signed(wire).b, MemberRecord)
+        await former_members.keep_name(tx, record.node, record.name)
+    await node_state.drop(tx, key)
 
 
 async def save_records(tx: Tx, news: Sequence[Listed]) -> None:

@@ -11,14 +11,18 @@ from pydantic import Field
 from gossip.settings import ADDRESS_CHARS
 from node.access.tokens import Permission
 from node.agents.key_changes import check_outdated
+from node.agents.node_names import find_node
 from node.agents.projects import MAX_NAME
 from node.api.inputs import Input, NewName, NodeName, Nothing, described
 from node.api.operation import Call, operation
 from node.api.results import JsonObject, Result
 from node.api.route import Route
+from node.privacy.operations.names import former_names
+from storage.errors import Conflict
 from storage.identity.access_list import ProjectAccess
 from storage.model import NodeId, id_text
 from storage.rows.memory import memories
+from storage.rows.mesh import former_members
 
 
 @dataclass(slots=True, kw_only=True)
@@ -98,6 +102,13 @@ class RevokeInput(MemberInput):
 
 
 @dataclass(slots=True, kw_only=True)
+class WipedInput(MemberInput):
+    """A node that was revoked from the project `name`, by its last name or its id."""
+
+    undo: bool = False  # withdraw the declaration
+
+
+@dataclass(slots=True, kw_only=True)
 class AddressInput(MemberInput):
     """The `host:port` at which peers reach a member of the project `name`."""
 
@@ -159,6 +170,14 @@ class NodeRevoked(Revoked):
     kept: bool
     key_holder: bool  # whether it has the project key, which should then be rotated
     dry_run: bool
+
+
+class NodeWiped(Result):
+    """A revoked node, and whether it is declared wiped now."""
+
+    node_id: str
+    name: str | None
+    wiped: bool
 
 
 class AddressSet(Result):
@@ -263,6 +282,23 @@ async def revoke_node(call: Call, given: RevokeInput) -> NodeRevoked:
     if not given.dry_run:
         await projects.revoke(given.name, node_id.hex(), keep_memories=given.keep_memories)
     return result
+
+
+@operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/wiped"), rate="admin")
+async def declare_wiped(call: Call, given: WipedInput) -> NodeWiped:
+    """Declare that a revoked node has no data of a project any more.
+
+    Until then, no erasure of a user on this node is `complete`. Nothing checks the declaration.
+    """
+    project = call.services.projects.resolve(given.name)
+    names = await former_names(call.services, project)
+    members = {each: call.services.mesh.links.roster.name_of(each) for each in project.nodes}
+    node_id = find_node(given.node_id, names | members)
+    if node_id not in names:
+        raise Conflict(f"that node was not revoked from the project {project.name}")
+    is_wiped = not given.undo
+    await call.services.db.transact(former_members.set_wiped, project.project_id, node_id, is_wiped)
+    return NodeWiped(node_id.hex(), names[node_id], is_wiped)
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/address"), rate="admin")

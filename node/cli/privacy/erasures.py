@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import click
 import httpx
 
-from erasure.offline.glossary import DATA_IS_LEFT, count_lines, tier_lines
+from erasure.offline.glossary import count_lines, leftover_headline, tier_lines
 from mnemesh.types import ScopeInput
 from node.cli.command_group import (
     ERASURE_USAGE,
@@ -146,8 +146,8 @@ def print_erasure(
     else:
         _print_facts(answer, pending, labels(node, answer.get("nodes", ())))
         leftovers = answer.get("leftovers", [])
-        if summary and any(each["cause"] == "stored" for each in leftovers):
-            summary.headline = DATA_IS_LEFT  # the documents speak only of what they cover
+        if summary and (headline := leftover_headline({each["cause"] for each in leftovers})):
+            summary.headline = headline
         _print_summary(summary)
         if summary is None and "notice" in answer:
             click.echo(safe(answer["notice"]))

@@ -15,7 +15,7 @@ from msgspec import UNSET, structs
 from erasure import bundle, requests
 from erasure.certificates import read
 from erasure.offline import archive
-from erasure.offline.glossary import DATA_IS_LEFT, TIERS
+from erasure.offline.glossary import TIERS, leftover_headline
 from erasure.offline.report import Report, Summary, Verdict, most_severe
 from erasure.progress import are_confirmed
 from node.api.operation import Call, operation
@@ -130,8 +130,8 @@ async def review_erasure(call: Call, given: ErasureId) -> EvidenceReview:
     reviewed = []
     for summary in await summaries(call, {one: status.name for one, status in statuses.items()}):
         verdict, certificate = await _verify(call, summary.erasure_id)
-        if certificate is not None and checked.leaves_data:
-            certificate = structs.replace(certificate, headline=DATA_IS_LEFT)
+        if certificate is not None and (headline := leftover_headline(checked.leftover_causes)):
+            certificate = structs.replace(certificate, headline=headline)
         answers = statuses[summary.erasure_id].recipients
         recipients = [Recipient(node_id.hex(), status) for node_id, status in answers]
         verdicts.append(verdict)

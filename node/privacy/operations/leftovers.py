@@ -2,7 +2,8 @@
 
 An erasure covers one agent or one project, and its receipts speak only of that. Whether it is
 *complete* is therefore a separate check: this node searches its tables, and asks the members of the
-project to search theirs. The result is not stored, so it always describes the present.
+project to search theirs. Former members cannot be asked, so each is named. The result is not
+stored, so it always describes the present.
 """
 
 from __future__ import annotations
@@ -13,18 +14,21 @@ from dataclasses import replace
 
 from erasure import requests, users
 from erasure.erasure_context import State, reached
+from erasure.issue import FINAL
 from erasure.offline.schema import RecipientStatus
-from erasure.progress import RECEIVED, are_confirmed
+from erasure.progress import are_confirmed
 from erasure.requests import ErasureStatus, Leftover, LeftoverCause
 from erasure.user_holdings import UserHolder, UserHoldings, read_holdings
 from gossip.drivers.deletions.officer_exchange import NotAnswered, TooOld
 from node.access.tokens import Permission
 from node.api.operation import Call, project_label
 from node.privacy.members import ask_holdings
-from node.privacy.operations.names import key_holder_names, node_names
+from node.privacy.operations.names import former_names, key_holder_names, node_names
 from node.services import Services
 from storage.model import NodeId, ProjectId, id_text
 from storage.rows.deletion import erasures, user_scopes
+from storage.rows.mesh import former_members
+from storage.rows.mesh.former_members import FormerMember
 from storage.user_scope import UserScope
 
 
@@ -47,7 +51,8 @@ async def with_leftovers(
     leftovers += check.unfinished()
     confirmed = are_confirmed(each.confirmed for each in begun)
     known_first = sorted(dict.fromkeys(leftovers), key=lambda each: not each.known)
-    return replace(shown, complete=confirmed and not leftovers, leftovers=tuple(known_first))
+    complete = None if confirmed is None else not leftovers  # each missing receipt is among them
+    return replace(shown, complete=complete, leftovers=tuple(known_first))
 
 
 class _Check:
@@ -62,24 +67,18 @@ class _Check:
         self._names = node_names(call.services)
         self._scopes = scopes
         self._is_dry_run = any(each.plan for each in begun)
-        self._unconfirmed = {
-            node_id: status
-            for each in begun
-            for node_id, status in each.recipients
-            if status not in RECEIVED
-        }
+        recipients = [one for each in begun for one in each.recipients]
+        self._expelled = {one for one, status in recipients if status == RecipientStatus.EXPELLED}
+        self._unconfirmed = {one for one, status in recipients if status not in FINAL}
         self._online = {self._own}
         if any(each.erasure_id and not reached(each.state, State.CERTIFIED) for each in begun):
-            self._unconfirmed[self._own] = "pending"
+            self._unconfirmed.add(self._own)
 
     def unfinished(self) -> Iterator[Leftover]:
         """The nodes that have not finished their part; `search` finds out which are online."""
-        for node_id, status in self._unconfirmed.items():
+        for node_id in sorted(self._unconfirmed):
             name = self._name(node_id)
-            if status == RecipientStatus.EXPELLED:
-                text = f"The node {name} was revoked before it answered, and may have data."
-                yield Leftover("revoked", text, "Destroy the disks of that node.", node_id)
-            elif node_id in self._online:
+            if node_id in self._online:
                 text = f"The node {name} is still erasing the data."
                 yield Leftover("running", text, "Check the erasure again in a moment.", node_id)
             else:
@@ -92,11 +91,12 @@ class _Check:
         services = self._services
         owner_id = _seen_owner(self._call, user)
         projects = await self._projects()
-        every_project = services.access.current.projects.keys()
+        every_project = services.access.current.projects
+        former = await services.db.read(former_members.unwiped, every_project.values(), self._own)
         found: list[Leftover] = []
         if owner_id is None and (for_whole_node or not projects):
             projects = {*every_project}
-        elif not projects and _members(services, {*every_project}):
+        elif not projects and (former or _members(services, {*every_project})):
             found.append(_OUTSIDE_OF_TOKEN)
         members = _members(services, projects)
         answers = await ask_holdings(services.mesh, members, user.digest, owner_id)
@@ -109,6 +109,9 @@ class _Check:
                 found += self._of_answer(node_id, answer, user, is_limited=owner_id is not None)
             elif node_id not in self._unconfirmed or isinstance(answer, TooOld):
                 found.append(self._unanswered(node_id, answer))
+        for each in former:
+            if each.project.project_id in projects or each.node_id in self._expelled:
+                found.append(await self._revoked(each))
         return found
 
     async def _projects(self) -> set[ProjectId]:
@@ -188,6 +191,21 @@ class _Check:
             return Leftover("outdated", text, remedy, node_id)
         remedy = "Check the erasure again when that node is online."
         return Leftover("unanswered", text, remedy, node_id)
+
+    async def _revoked(self, former: FormerMember) -> Leftover:
+        project, node_id = former
+        name = (await former_names(self._services, project))[node_id]
+        label = f"{name} ({node_id.hex()[:8]})" if name else node_id.hex()
+        text = (
+            f"The node {label} was revoked from the project {project.name}, so it cannot be asked, "
+            "and may have data for this user."
+        )
+        command = f"mnemesh project wiped {shlex.quote(project.name)} {node_id.hex()}"
+        remedy = (
+            "If that node still runs, erase the user there with `mnemesh erase user ID "
+            f"--all-agents`. Once its data is destroyed, with its backups, run `{command}` here."
+        )
+        return Leftover("revoked", text, remedy, node_id, project=project.name, former_name=name)
 
     def _name(self, node_id: NodeId) -> str:
         return self._names.get(node_id.hex(), node_id.hex()[:8])

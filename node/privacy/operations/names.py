@@ -7,7 +7,8 @@ from collections import Counter
 from gossip.drivers.members.roster_exchange import own_name
 from node.services import Services
 from storage.identity.access_list import ProjectAccess
-from storage.model import Scope, ScopeKind
+from storage.model import NodeId, Scope, ScopeKind
+from storage.rows.mesh import former_members
 
 
 def node_names(services: Services) -> dict[str, str]:
@@ -21,6 +22,13 @@ def node_names(services: Services) -> dict[str, str]:
         for node_id, name in names.items()
         if name
     }
+
+
+async def former_names(services: Services, project: ProjectAccess) -> dict[NodeId, str | None]:
+    """The nodes that were revoked from a project, each with its last name if that is known."""
+    roster = services.mesh.links.roster
+    saved = await services.db.read(former_members.names)
+    return {each: roster.name_of(each) or saved.get(each) for each in project.acl.retired}
 
 
 def key_holder_names(services: Services, project: ProjectAccess) -> list[str]:

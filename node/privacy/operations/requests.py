@@ -210,7 +210,7 @@ async def request_letter(call: Call, given: RequestNumber) -> Reply[bytes]:
     found = await _read_file(call, given)
     if found.erasures:
         checked = await checked_again(call, found.erasures[0], found.request.erasures)
-        found = structs.replace(found, leaves_data=checked.leaves_data)
+        found = structs.replace(found, leftover_causes=checked.leftover_causes)
     text = letter(found, call.services.local.wall())
     return Reply(raw=text.encode("utf-8"), media_type=TEXT)
 

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from erasure.erasure_context import State, reached
-from erasure.offline.glossary import DATA_IS_LEFT, EXACT_IDS, TIERS
+from erasure.offline.glossary import EXACT_IDS, TIERS, leftover_headline
 from erasure.offline.signed_json import Envelope
 from erasure.requests import ErasureStatus, LeftoverCause
 from node.api.inputs import Input
@@ -121,9 +121,9 @@ class ErasureInfo(Result):
     for the `related` erasures. It is null without an erasure, and if another node took the request.
     The state `closed` says less: an erasure also closes without a node that is overdue or revoked.
 
-    For a user, `complete` is true only if the request is confirmed, and neither this node nor
-    another member of the project has data under that id now. Otherwise `leftovers` says why. It is
-    null where `confirmed` is; the `leftovers` of a dry run are what the erasure would leave.
+    For a user, `complete` is true only if every member of the project has erased its part, none has
+    data under that id now, and each revoked node is declared wiped. Otherwise `leftovers` says why.
+    It is null where `confirmed` is; the `leftovers` of a dry run are what the erasure would leave.
 
     A request for a user also gets `related`, the further erasures that it began, and
     `other_agents`, whose data for the same user on this node it leaves. It also leaves the data of
@@ -198,8 +198,8 @@ def _plan(counted: Mapping[str, Any]) -> ErasurePlan:
 
 def _nothing_found(erasure: ErasureStatus) -> str:
     """The sentences for a request that has matched no record."""
-    if erasure.leaves_data:
-        return f"This erasure has matched no record. {DATA_IS_LEFT}"
+    if headline := leftover_headline(erasure.leftover_causes):
+        return f"This erasure has matched no record. {headline}"
     text = "Nothing was found to erase." if erasure.confirmed else "Nothing was found on this node."
     return f"{text} {EXACT_IDS}" if erasure.kind == ScopeKind.USER else text
 
@@ -218,7 +218,7 @@ def completeness(erasure: ErasureStatus, names: Mapping[str, str]) -> dict[str, 
                 text=each.text,
                 remedy=each.remedy,
                 node_id=node_id,
-                node=names.get(node_id or ""),
+                node=each.former_name or names.get(node_id or ""),
                 agent=each.agent,
                 project=each.project,
             )

@@ -32,13 +32,15 @@ export function nextStep(request, reviews) {
 function stepAfterErasures(reviews) {
   const reviewed = reviews.flatMap((review) => review.erasures);
   const kinds = new Set(reviewed.map(({ erasure }) => erasure.kind));
+  const causes = new Set(reviews.flatMap((review) => review.leftovers ?? []).map(({ cause }) => cause));
   const unsearched = [...new Set(reviews.flatMap(unsearchedNodes))];
   const silent = [...new Set(reviews.flatMap(silentNodes))];
   if (reviewed.some(({ certificate }) => !certificate)) return N.running;
   if (reviewed.some(({ certificate }) => certificate.errors.length)) return N.contradiction;
-  if (reviews.some((review) => review.leftovers?.some(({ cause }) => cause === "stored"))) return N.eraseRest;
+  if (causes.has("stored")) return N.eraseRest;
   if (unsearched.length) return N.searchAgain(unsearched);
   if (silent.length) return N.wait(silent);
+  if (causes.has("revoked")) return N.revoked;
   if (kinds.has("user") && !kinds.has("selection")) return N.answerForUser;
   const step = reviewed.some(({ erasure }) => erasure.left.length) ? N.answerWithRest : N.answer;
   return kinds.has("selection") && !kinds.has("user") ? { ...step, long: `${step.long} ${N.alsoUser}` } : step;

@@ -118,6 +118,11 @@ export const O = {
     check: { short: "Check the erasure, and answer", long: "What the erasure has left is not known yet.", isUnfinished: true },
     contradiction: { short: "Ask the operator", long: "The signed documents contradict each other. The erasure's details say how.", isUnfinished: true },
     eraseRest: { short: "Erase the rest", long: "Data is left under the person's ID. The erasure's details say where.", isUnfinished: true },
+    revoked: {
+      short: "Ask the operator",
+      long: "A revoked node could not be asked, and may have data under the person's ID. The erasure's details name it.",
+      isUnfinished: true,
+    },
     searchAgain: (nodes) => ({
       short: "Search again",
       long: `The search did not fully cover ${listed(nodes)}. If a complete search finds nothing more about the person, record the answer.`,

@@ -65,6 +65,7 @@ NODE_FIELDS = {
         "not_searched": [node],
     },
     ("revoke_node", "node_id"): lambda node: {"name": "team", "node_id": node},
+    ("declare_wiped", "node_id"): lambda node: {"name": "team", "node_id": node},
 }
 """A request for each field that names a node."""
 

@@ -163,6 +163,7 @@ create_project        yes   403     403      403      403   403     403    401  
 join_project          yes   403     403      403      403   403     403    401     401     401
 admit_node            yes   403     403      403      403   403     403    401     401     401
 revoke_node           yes   403     403      403      403   403     403    401     401     401
+declare_wiped         yes   403     403      403      403   403     403    401     401     401
 issue_ticket          yes   403     403      403      403   403     403    401     401     401
 list_tickets          yes   403     403      403      403   403     403    401     401     401
 revoke_ticket         yes   403     403      403      403   403     403    401     401     401

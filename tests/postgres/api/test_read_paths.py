@@ -276,6 +276,7 @@ TELLING_NOTHING: Final = {
     "POST /api/agents/retire", "POST /api/erasures/agent",
     "GET /api/erasures/{id}/review", "GET /api/erasures/{id}/evidence", "POST /api/users/find",
     "POST /api/projects", "POST /api/projects/join", "POST /api/projects/{name}/admit",
+    "POST /api/projects/{name}/wiped",
     "POST /api/projects/{name}/revoke", "POST /api/projects/{name}/address",
     "POST /api/projects/{name}/tickets", "GET /api/tickets", "DELETE /api/tickets/{id}",
     "POST /api/projects/redeem", "POST /api/node/gossip", "POST /api/node/rotate-key",

@@ -8,13 +8,17 @@ from functools import partial
 import pytest
 import trio
 
-from erasure import driver
+from erasure import driver, requests
+from erasure.offline.glossary import DATA_MAY_BE_LEFT
+from erasure.offline.schema import REVOKED_EARLIER
 from gossip.cores import limits
 from gossip.wire.hello import FEATURES, TELLS_HOLDERS
 from mnemesh import Refused, open_client
 from mnemesh.client.address import SOCKET
 from node.agentport import listener
 from node.agentport.settings import PortSettings
+from storage.user_scope import UserScope
+from tests.support.erasure_nodes import project, request
 from tests.support.mesh import FAST, MeshNode, Town, until
 
 pytestmark = pytest.mark.slow
@@ -304,3 +308,83 @@ async def test_reports_name_a_member_that_got_its_copy_from_another(town: Town) 
     assert at_third(await api.report_subject(words=["tea"])) == (0, 1)
     await third.stop()
     assert at_third(await api.report_user(ANN)) == (0, 1)
+
+
+# --- revoked nodes --------------------------------------------------------------------------------
+
+
+async def revoked_with_ann(town: Town) -> tuple[MeshNode, MeshNode]:
+    """The lab, and the office that it has revoked, which has a private memory of Ann's."""
+    lab, office = await pair(town)
+    await (await agent_on(office, "buyer")).remember("Ann wrote to the buyer", user_id=ANN)
+    await office.stop()
+    await lab.projects.revoke("team", office.id.hex())
+    return lab, office
+
+
+@pytest.mark.parametrize("has_data", [False, True], ids=["nothing here", "data here"])
+async def test_a_revoked_node_is_named_until_it_is_declared_wiped(town: Town, has_data) -> None:
+    lab, office = await revoked_with_ann(town)
+    team = await team_on(lab)
+    planner = await team.agent("planner")
+    if has_data:
+        await planner.remember("Ann wrote to the planner", user_id=ANN)
+    named = [("revoked", "office", None)]
+
+    assert places(await team.erase_user(ANN, dry_run=True)) == named
+    erasure = await team.erase_user(ANN)
+    assert (erasure.complete, places(erasure)) == (False, named)
+    assert erasure.leftovers[0].node_id == office.id.hex()
+    assert f"mnemesh project wiped team {office.id.hex()}" in erasure.leftovers[0].remedy
+    assert erasure.notice == (
+        None if has_data else f"This erasure has matched no record. {DATA_MAY_BE_LEFT}"
+    )
+    assert places(await planner.erase_user(ANN)) == named
+    api = planner.api
+    certificate = (await api.review_erasure(erasure.erasure_id)).erasures[0].certificate
+    assert certificate.headline == DATA_MAY_BE_LEFT
+    assert "No other node had to be asked." not in certificate.done
+    assert f"node {office.id.hex()}, {REVOKED_EARLIER}" in certificate.not_covered
+
+    assert (await api.declare_wiped("team", node_id="office")).wiped
+    review = await api.review_erasure(erasure.erasure_id)
+    assert (review.complete, review.leftovers) == (True, [])
+    assert "spelling" not in review.erasures[0].certificate.headline
+    later = await team.erase_user("ben")
+    assert later.complete
+    assert "spelling" in later.notice
+
+    await api.declare_wiped("team", node_id=office.id.hex(), undo=True)
+    assert places(await api.get_erasure(erasure.erasure_id)) == named
+
+
+async def test_a_revoked_node_keeps_its_name_across_restarts(town: Town) -> None:
+    lab, _ = await revoked_with_ann(town)
+    for _ in range(2):
+        await lab.stop()
+        await lab.start()
+    await serve(lab)
+    assert places(await (await team_on(lab)).erase_user(ANN)) == [("revoked", "office", None)]
+
+
+async def test_a_node_that_is_revoked_during_an_erasure_can_be_declared_wiped(town: Town) -> None:
+    lab, office = await pair(town)
+    api = (await client_of(lab)).api
+    with pytest.raises(Refused, match="not revoked"):
+        await api.declare_wiped("team", node_id="office")
+    await office.stop()
+    ann = UserScope.of(project(lab.projects.resolve("team").project_id), ANN)
+    begun = await requests.erase(lab.services.erasure, request(ann))
+    await lab.projects.revoke("team", office.id.hex())
+    await lab.mesh.membership.release_retired()
+
+    assert places(await api.get_erasure(begun.erasure_id)) == [("revoked", "office", None)]
+    await api.declare_wiped("team", node_id="office")
+    erasure = await api.get_erasure(begun.erasure_id)
+    assert (erasure.confirmed, erasure.complete, places(erasure)) == (False, True, [])
+
+
+async def test_a_node_that_was_revoked_from_another_project_is_not_named(town: Town) -> None:
+    lab, _ = await revoked_with_ann(town)
+    other = await (await client_of(lab)).project("other")
+    assert (await other.erase_user(ANN)).complete

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from erasure.issue import CARE_OF_BACKUPS
-from erasure.offline.glossary import EXACT_IDS
+from erasure.offline.glossary import DATA_MAY_BE_LEFT, EXACT_IDS
 from tests.support.commands import run
 from tests.support.erasure_nodes import predicate
 from tests.support.services import Edge, edge, served
-from tests.support.user_erasures import ANN, BOB, WHOSE, erase, ok, remember, texts
+from tests.support.user_erasures import ANN, BOB, WHOSE, erase, ok, remember, revoke_a_node, texts
 
 __all__ = ["edge", "served"]
 
@@ -119,6 +119,37 @@ async def test_every_answer_for_a_misspelt_id_says_that_nothing_was_found(shop: 
     letter = " ".join((await shop.get("/api/requests/1/letter")).text.split())
     assert "found nothing to delete. Identifiers are compared exactly" in letter
     assert "We have deleted" not in letter
+
+
+async def test_every_answer_names_a_revoked_node_instead_of_the_spelling(
+    shop: Edge, tmp_path: Path
+) -> None:
+    await ok(shop, "/api/projects", {"name": "team"})
+    lost = await revoke_a_node(shop, "team", tmp_path)
+    request = {"reference": "case 7", "basis": "gdpr-17-1-b", "identity_checked": True}
+    await ok(shop, "/api/requests", request)
+    for options in (
+        ("--project", "team", "--dry-run"),
+        ("--project", "team", "--assert-absent", "--yes"),
+        ("--all-agents", "--yes"),
+        ("--project", "team", "--request", "1", "--yes"),
+    ):
+        said = " ".join((await as_officer(shop, "erase", "user", BOB, *options)).split())
+        assert DATA_MAY_BE_LEFT in said
+        assert f"The node {lost} was revoked from the project team" in said
+        assert "spelling" not in said
+    assert "complete no" in said
+    erasure_id = (await shop.get("/api/requests/1")).json()["erasures"][0]["erasure_id"]
+    page = (await shop.get(f"/api/erasures/{erasure_id}/page")).text
+    assert (lost in page, EXACT_IDS in page) == (True, False)
+    await ok(shop, "/api/requests/1", {"decision": "granted"})
+    letter = " ".join((await shop.get("/api/requests/1/letter")).text.split())
+    assert "A revoked node could not be searched" in letter
+    assert "spelling" not in letter
+
+    assert (await run(shop, "project", "wiped", "team", lost)).output == f"wiped  {lost}\n"
+    status = await as_officer(shop, "erasure", "status", erasure_id)
+    assert "complete yes" in " ".join(status.split())
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from playwright.sync_api import Page, expect
 
 from erasure.settings import ErasureSettings
 from tests.support.services import Edge, edge, served
-from tests.support.user_erasures import ANN, ok, remember, texts
+from tests.support.user_erasures import ANN, ok, remember, revoke_a_node, texts
 from tests.support.web_page import SCRIPT, browse, confirm, find, needs_browser, save
 
 __all__ = ["edge", "served"]
@@ -67,6 +67,24 @@ async def test_a_misspelt_id_shows_the_similar_one_and_finds_nothing(served: Edg
     await browse(served, walk, served.token("officer"))
     assert await texts(served, ANN) == ["Likes tea"]
     assert len((await served.get("/api/requests/1")).json()["erasures"]) == 1
+
+
+async def test_an_erasure_names_a_revoked_node(served: Edge, tmp_path: Path) -> None:
+    await ok(served, "/api/projects", {"name": "team"})
+    lost = await revoke_a_node(served, "team", tmp_path)
+
+    def walk(page: Page) -> None:
+        user = find(page, ANN, ANN)
+        user.get_by_role("button", name="anyway").click()
+        expect(user).to_contain_text(f"The node {lost} was revoked")
+        confirm(user, ANN, "case 7")
+        expect(page.get_by_role("heading", level=1)).to_have_text("Erasure: case 7")
+        main = page.get_by_role("main")
+        expect(main).to_contain_text("Not complete: data for this user may be left.")
+        expect(main).to_contain_text(f"The node {lost} was revoked")
+        expect(main).not_to_contain_text("spelling")
+
+    await browse(served, walk, served.token("officer", {"project": "team"}))
 
 
 async def test_other_spellings_are_named_before_and_after_the_erasure(served: Edge) -> None:

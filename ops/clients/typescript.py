@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final
 
+from mnemesh.client.invocation import NEEDS_NO_USER, STORES
 from mnemesh.client.repeatable import (
     LATE_WRITE,
     MAX_RESTARTS,
@@ -21,6 +22,7 @@ from mnemesh.client.repeatable import (
     TRANSIENT,
     is_repeatable,
 )
+from mnemesh.generated.repeatable import READS
 from node.api.route import ZIP
 from node.http.openapi import ALL_ROUTES, schema
 from node.memory.operations.watch import KEEP_ALIVE_S
@@ -177,6 +179,13 @@ def _method(name: str, route: str, operation: dict[str, Any], types: Declaration
     )
 
 
+def _use(name: str, verb: str) -> str:
+    """What an operation does with memories, as the Python client judges it."""
+    if verb == "GET" or name in READS:
+        return "read"
+    return "store" if name in STORES else "change"
+
+
 def _route(verb: str, path: str, operation: dict[str, Any]) -> dict[str, Any]:
     """The `Route` of request.ts."""
     name = operation["operationId"]
@@ -192,6 +201,8 @@ def _route(verb: str, path: str, operation: dict[str, Any]) -> dict[str, Any]:
         "agentOrProject": keys.get("user_id", False) and "project" in keys,
         # A body of JSON Lines has no field for the user of the whole request.
         "forUsers": declared.knows_users and "lines" not in keys,
+        "use": _use(name, verb),
+        "needsUser": ("user_id" in keys or "lines" in keys) and name not in NEEDS_NO_USER,
         "repeatable": repeatable,
         "unless": [
             key for key in keys if verb != "GET" and is_repeatable(name, {key: 0}) != repeatable

@@ -1,11 +1,11 @@
 import { environment, workspaceNode } from "#local";
 
-import { actingUser } from "./conversation.js";
+import { actingUser, checkMissingUser } from "./conversation.js";
 import { InvalidArgument } from "./errors.js";
 import { ROUTES, WATCH_ROUTE } from "./generated/routes.js";
 import type * as types from "./generated/types.js";
 import { Project as GenericProject, unlessAbsent } from "./project.js";
-import { type CallOptions, type Fields, present, request, type Route } from "./request.js";
+import { type CallOptions, type Fields, present, request, type Route, type Use } from "./request.js";
 import { type Target, Transport } from "./transport.js";
 import { type Delivery, type RemovalNotice, Watch, type WatchOptions } from "./watch.js";
 
@@ -18,6 +18,11 @@ export interface ClientOptions {
   workspace?: string | undefined;
   /** The name or id of the agent to act for. Default: the token's agent, or the node's own. */
   agent?: string | undefined;
+  /**
+   * Refuses a call that stores or reads memories and has no user, unless it is inside `withoutUser`. Pass it in every
+   * program that serves people. Projects, their agents and the clients from `forUser` inherit it.
+   */
+  requireUser?: boolean | undefined;
   /** How long a call waits for a node that is unreachable or not ready. Default: 30,000. */
   connectTimeoutMs?: number | undefined;
   /** Replaces the global `fetch`, for example to trust a private certificate. */
@@ -45,8 +50,9 @@ export class Mnemesh {
 
   constructor(options: ClientOptions = {}) {
     if (typeof options !== "object") throw new InvalidArgument("expected options, such as { url }");
-    const { url, token, workspace, agent, connectTimeoutMs = 30_000, fetch, ...others } = options;
+    const { url, token, workspace, agent, requireUser = false, connectTimeoutMs = 30_000, fetch, ...others } = options;
     for (const name in others) throw new InvalidArgument(`unknown option: ${name}`);
+    if (typeof requireUser !== "boolean") throw new InvalidArgument("requireUser: expected true or false");
     if (!(connectTimeoutMs >= 0)) throw new InvalidArgument("connectTimeoutMs: expected 0 or more");
     this.#options = { ...options };
     this.#agent = agent;
@@ -69,7 +75,7 @@ export class Mnemesh {
       throw new InvalidArgument("userId: expected a text that is not empty");
     }
     this.#checkUser({ user_id: userId });
-    actingUser({ user_id: userId }); // throws if the current conversation is that of another user
+    actingUser({ user_id: userId }, "read"); // throws if the current conversation is that of another user
     const bound = this.#copy();
     // Binding a client again must not let it see more.
     const seesGeneral = this.#user?.include_general ?? true;
@@ -225,9 +231,11 @@ export class Mnemesh {
     const fields = present(given);
     this.#addAgent(route, fields);
     this.#addBoundUser(name, route, fields);
-    if (route.context.includes("user_id")) return present({ ...fields, user_id: actingUser(fields) });
-    if (Array.isArray(fields.lines)) fields.lines = fields.lines.map(lineInConversation);
-    return fields;
+    const use = fields.query === undefined ? route.use : "read"; // with a query, `forget` returns candidates
+    if (route.context.includes("user_id")) fields.user_id = actingUser(fields, use);
+    if (Array.isArray(fields.lines)) fields.lines = fields.lines.map((line) => lineInConversation(line, use));
+    if (route.needsUser && !hasUser(fields)) checkMissingUser(use, this.#options.requireUser ?? false);
+    return present(fields);
   }
 
   /** Makes this client's agent the default of a call, and of each line of an import. */
@@ -296,10 +304,17 @@ function baseUrl(given: string): string {
 }
 
 /** A line of an import, for the user of the conversation. The call has no field for the user of all its lines. */
-function lineInConversation(line: Fields | null): Fields | null {
+function lineInConversation(line: Fields | null, use: Use): Fields | null {
   const named = line?.to_user ?? line?.user_id;
-  const acting = actingUser({ user_id: named });
+  const acting = actingUser({ user_id: named }, use);
   return acting === named ? line : { ...line, to_user: acting };
+}
+
+/** Whether a call names a user, or is a batch or an import in which each memory has a user of its own. */
+function hasUser({ user_id, lines, memories }: Fields): boolean {
+  if (user_id) return true;
+  const batch = lines ?? memories;
+  return Array.isArray(batch) && batch.every((each) => each?.user_id || each?.to_user);
 }
 
 /** The user's words in a prompt. Pictures and files stay here, since they would not be searched for. */

@@ -17,6 +17,11 @@ export class InvalidArgument extends ClientError {
   override readonly code = "invalid";
 }
 
+/** A client with `requireUser` was called without a user; nothing was sent. */
+export class UserRequired extends InvalidArgument {
+  override name = "UserRequired";
+}
+
 /** No node answered in time. The message says so if the call may have taken effect. */
 export class NodeUnavailable extends ClientError {
   override name = "NodeUnavailable";

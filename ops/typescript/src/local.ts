@@ -7,6 +7,8 @@ import { join, resolve } from "node:path";
 import { InvalidArgument, NodeUnavailable } from "./errors.js";
 import type { Target } from "./transport.js";
 
+export const HAS_ASYNC_CONTEXT: boolean = true;
+
 export function asyncStorage<T>(): Pick<AsyncLocalStorage<T>, "getStore" | "run"> {
   return new AsyncLocalStorage<T>();
 }

@@ -1,11 +1,21 @@
 // Takes the place of local.ts in browsers and edge runtimes, which have no files.
 import { InvalidArgument } from "./errors.js";
 
-export function asyncStorage() {
+export const HAS_ASYNC_CONTEXT = false;
+
+/** Its value lasts only until the first `await` of the function, which is enough for `withoutUser`. */
+export function asyncStorage<T>() {
+  let current: T | undefined;
   return {
-    getStore: () => undefined,
-    run(): never {
-      throw new InvalidArgument("this runtime has no AsyncLocalStorage; bind a client with `forUser` instead");
+    getStore: () => current,
+    run<Result>(value: T, work: () => Result): Result {
+      const outer = current;
+      current = value;
+      try {
+        return work();
+      } finally {
+        current = outer;
+      }
     },
   };
 }

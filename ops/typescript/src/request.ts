@@ -8,6 +8,9 @@ export interface CallOptions {
   signal?: AbortSignal | undefined;
 }
 
+/** What a call does with memories. A change concerns those that exist, as `forget` does. */
+export type Use = "read" | "store" | "change";
+
 /** How an operation is sent. */
 export interface Route {
   method: "GET" | "POST" | "DELETE";
@@ -22,6 +25,9 @@ export interface Route {
   agentOrProject: boolean;
   /** Whether a client that is bound to a user may call it. */
   forUsers: boolean;
+  use: Use;
+  /** Whether `requireUser` refuses it without a user. */
+  needsUser: boolean;
   /** Whether it may be sent again after a lost answer. Any field in `unless` reverses that. */
   repeatable: boolean;
   unless: string[];

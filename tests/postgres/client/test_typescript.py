@@ -45,7 +45,7 @@ async def test_the_installed_package_runs_the_manual_and_its_tests(
         assert [each for each in re.findall(r"// → (.*)", example) if each not in shown] == [], (
             shown
         )
-    tests = ("node.test.mjs", "retries.test.mjs", "watch.test.mjs")
+    tests = ("node.test.mjs", "retries.test.mjs", "users.test.mjs", "watch.test.mjs")
     await run(project, "node", "--test", *tests, **node)
     assert (project / "node_modules" / "mnemesh" / "LICENSE").exists()
 

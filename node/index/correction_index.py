@@ -6,7 +6,7 @@ It contains no texts. Use it in the trio thread.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 import trio
@@ -73,6 +73,11 @@ class CorrectionIndex:
                 self._named.add(memory.id)
             if self._named:
                 self.changed([memory.id])
+
+    def imported(self, copies: Collection[Memory]) -> None:
+        """Note new copies that take part in corrections, perhaps under a former id."""
+        self._named.update(copy.id for copy in copies)
+        self.stored(copies)
 
     def changed(self, ids: Iterable[MemoryId]) -> None:
         """Note memories that were changed, hidden or deleted."""

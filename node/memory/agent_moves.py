@@ -48,6 +48,7 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows, scopes, tombstones, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.memory import (
+    former_ids,
     history,
     memories,
     memory_lists,
@@ -88,6 +89,7 @@ class MovedMemory(
     memory: Memory
     holders: tuple[NodeId, ...] = ()
     source: SourceState | None = None  # hash and visibility when it was last imported
+    former_ids: tuple[MemoryId, ...] = ()  # from before its user moved to the agent
 
 
 class MovingAgent(msgspec.Struct, frozen=True):
@@ -144,12 +146,18 @@ async def _page(tx: Tx, own: NodeId, agent_id: AgentId, after: MemoryId) -> list
         if holder.state != "none":
             holders[holder.memory_id].add(holder.peer_id)
     sources = await new_memories.source_states(tx, ids)
+    former = await former_ids.of_memories(tx, ids)
     rows = sorted(await memories.by_ids(tx, ids), key=lambda row: row.id)
     for row in rows:
         if row.is_shared:
             holders[row.id].add(own)
     return [
-        MovedMemory(memory=row, holders=tuple(sorted(holders[row.id])), source=sources.get(row.id))
+        MovedMemory(
+            memory=row,
+            holders=tuple(sorted(holders[row.id])),
+            source=sources.get(row.id),
+            former_ids=former.get(row.id, ()),
+        )
         for row in rows
     ]
 
@@ -223,6 +231,7 @@ async def _store(
             await memories.insert_vector(tx, memory, context.embedder.model_id, vector)
         if each.source is not None:
             await new_memories.set_source_states(tx, {memory.id: each.source})
+        await former_ids.store(tx, {memory.id: each.former_ids})
         if old is None:
             await history.record(tx, memory, "created", now=context.now(), changed_by=ACTOR)
         for peer in each.holders:

@@ -45,6 +45,8 @@ class Followers:
                 index.stored(each.memory for each in changes.revised.values())
                 index.stored(changes.restored.values())
                 index.changed(changes.marked)
+            if changes.imported_corrections:
+                index.imported(changes.imported_corrections)
             await corrections.settle(context)
 
     async def _shared_items(self, changes: MemoryChanges) -> None:

@@ -11,7 +11,7 @@ from storage.errors import InvalidInput, NotFound
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile, Memory, MemoryId, SortKey
 from storage.postgres.pool import Tx
-from storage.rows.memory import conversations, history, memory_lists
+from storage.rows.memory import conversations, former_ids, history, memory_lists
 from storage.rows.memory.history import Event, EventSortKey
 
 MAX_PAGE = 200
@@ -21,29 +21,50 @@ EXPORT_PAGE = 500
 
 async def get(context: IndexContext, agent: AgentProfile, memory_id: MemoryId) -> Memory:
     """A memory by id; a cold one becomes resident. Raises NotFound, also for an invisible one."""
-    rows = await context.db.read_committed(
-        memory_lists.visible_by_ids, [memory_id], context.agents.viewer(agent), context.now()
-    )
-    if not rows:
+    found = await get_many(context, agent, [memory_id])
+    if not found:
         raise NotFound("memory not found")
-    context.residency.want([memory_id])
-    return rows[0]
+    return found[memory_id]
 
 
 async def get_many(
     context: IndexContext, agent: AgentProfile, memory_ids: Sequence[MemoryId]
 ) -> dict[MemoryId, Memory]:
-    """The memories of these ids that the agent may see; cold ones become resident.
+    """The memories that the agent may see, by the given ids; cold ones become resident.
 
     Raises InvalidInput for other than 1 to 200 ids.
     """
     if not 1 <= len(memory_ids) <= MAX_PAGE:
         raise InvalidInput(f"ids must have 1 to {MAX_PAGE} items")
+    found = await _visible(context, agent, memory_ids)
+    missing = [each for each in memory_ids if each not in found]
+    present = await present_ids(context, agent, missing)
+    if present != missing:
+        moved = await _visible(context, agent, present)
+        pairs = zip(missing, present, strict=True)
+        found |= {asked: moved[now] for asked, now in pairs if now in moved}
+    return found
+
+
+async def _visible(
+    context: IndexContext, agent: AgentProfile, memory_ids: Sequence[MemoryId]
+) -> dict[MemoryId, Memory]:
     rows = await context.db.read_committed(
         memory_lists.visible_by_ids, memory_ids, context.agents.viewer(agent), context.now()
     )
     context.residency.want(row.id for row in rows)
     return {row.id: row for row in rows}
+
+
+async def present_ids(
+    context: IndexContext, agent: AgentProfile, memory_ids: Sequence[MemoryId]
+) -> list[MemoryId]:
+    """The ids that a call means: an id from before its user moved stands for the moved memory."""
+    if agent.user_id is None or not memory_ids:
+        return [*memory_ids]
+    return await context.db.read_committed(
+        former_ids.present_ids, memory_ids, agent.user_id, agent.id
+    )
 
 
 async def page(

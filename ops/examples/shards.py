@@ -11,12 +11,12 @@ import hashlib
 import json
 from collections.abc import AsyncIterator, Collection, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from typing import Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple, cast
 
 import asyncpg
 
 from mnemesh import Client, Project
-from mnemesh.types import ErasureInfo, ExportLine, FailedLine, ImportLine
+from mnemesh.types import AgentInfo, ErasureInfo, ExportLine, FailedLine, ImportLine
 
 TABLE: Final = """
 CREATE TABLE IF NOT EXISTS user_homes (user_id text PRIMARY KEY, node text NOT NULL, moving_to text)
@@ -53,6 +53,9 @@ class Shards:
 
     `agents` has a client for each node's name. `original` names the nodes that served before
     the table existed. It must never change, since it places every user who has no row.
+
+    A user has one home for all agents of the project, and moves with what each of them has stored.
+    So give every agent that serves users a `Shards` on the same table.
     """
 
     def __init__(
@@ -115,26 +118,63 @@ class Shards:
                 await connection.execute(SAVE_HOME, user_id, home.moving_to, None)
 
 
-async def _check_movable(agent: Client, user_id: str) -> None:
+async def _team(client: Client) -> list[AgentInfo]:
+    """The client's agent, and the other agents of its project on that node."""
+    agents = (await client.api.list_agents()).agents
+    welcome = client.node
+    own = next(each for each in agents if welcome is not None and each.name == welcome.agent)
+    if own.project_id is None:
+        return [own]
+    return [each for each in agents if each.project_id == own.project_id]
+
+
+async def _check_movable(client: Client, user_id: str) -> None:
     """Holds and restrictions apply to one node, so a move would get around them."""
-    report = await agent.api.report_user(user_id)
-    has_restricted_memories = any(group.state == "restricted" for group in report.memories)
-    if report.holds or report.restricted or has_restricted_memories:
-        raise CannotMove("the user is restricted or under a legal hold")
+    for agent in await _team(client):
+        report = await client.api.report_user(user_id, agent_id=agent.id)
+        has_restricted_memories = any(group.state == "restricted" for group in report.memories)
+        if report.holds or report.restricted or has_restricted_memories:
+            raise CannotMove("the user is restricted or under a legal hold")
 
 
 async def transfer(user_id: str, source: Client, target: Client) -> None:
-    """Copy a user's memories and sessions, then forget the originals. It is safe to repeat."""
-    lines = await source.api.export_memories(user_id=user_id)
-    batches = list(_batches(lines))
-    for batch in batches:
-        adopted = [line.to_dict() | {"adopt": True, "to_agent": line.agent} for line in batch]
-        report = await target.api.import_memories(cast("list[ImportLine]", adopted))
-        for result in report.results:
-            if isinstance(result, FailedLine):
-                raise CannotMove(f"the new node refused a memory: {result.error}")
-    for batch in batches:
-        await source.forget([line.id for line in batch], user_id=user_id)
+    """Copy what a team has of a user, then forget the originals. It is safe to repeat."""
+    copied: list[list[ExportLine]] = []
+    for agent in await _team(source):
+        lines = await source.api.export_memories(agent_id=agent.id, user_id=user_id)
+        if lines:
+            await _create_if_missing(target, agent)
+        for batch in _batches(lines):
+            await _copy(batch, target)
+            copied.append(batch)
+    for batch in copied:
+        ids = [line.id for line in batch]
+        await source.api.forget(ids=ids, agent_id=batch[0].agent_id, user_id=user_id)
+
+
+async def _create_if_missing(target: Client, agent: AgentInfo) -> None:
+    """Give the new node an agent with the name and the settings of this one."""
+    namesakes = [
+        each for each in (await target.api.list_agents()).agents if each.name == agent.name
+    ]
+    if not namesakes:
+        await target.api.put_agent(
+            agent.name,
+            description=agent.description,
+            read_policy=cast("Any", agent.read_policy),
+            policy_group=agent.policy_group,
+            project=agent.project_id,
+        )
+    elif namesakes[0].project_id != agent.project_id:
+        raise CannotMove(f"on the new node, the agent {agent.name} is in another project")
+
+
+async def _copy(batch: Sequence[ExportLine], target: Client) -> None:
+    adopted = [line.to_dict() | {"adopt": True, "to_agent": line.agent} for line in batch]
+    report = await target.api.import_memories(cast("list[ImportLine]", adopted))
+    for result in report.results:
+        if isinstance(result, FailedLine):
+            raise CannotMove(f"the new node refused a memory: {result.error}")
 
 
 def _batches(lines: Sequence[ExportLine]) -> Iterator[list[ExportLine]]:

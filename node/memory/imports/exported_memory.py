@@ -3,11 +3,14 @@
 The id of a copy is derived from the ids of the memory, the agent, its project and the user, so a
 repeated import finds it, even if changed or deleted. The id in the file is not used itself, since
 a file could contain that of another agent's memory.
+
+The copy of a user's memory keeps the ids that it had as former ids. So when a user moves to another
+node, the corrections that name such an id hold, and so do the ids that programs have saved.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from hashlib import blake2b
 from typing import Final, TypeAlias
@@ -25,11 +28,13 @@ from storage.model import (
     Scope,
     ScopeKind,
     make_memory_id,
+    may_own,
 )
 from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows
 from storage.rows.deletion.earlier_rows import EarlierRow
-from storage.rows.memory import history, memories
+from storage.rows.memory import corrections, former_ids, history, memories
+from storage.rows.memory.corrections import Mark
 from storage.rows.memory.new_memories import SourceState
 from storage.user_scope import UserScope, scopes_of_user
 from storage.users import UserId
@@ -55,6 +60,9 @@ class ExportedMemory(msgspec.Struct, frozen=True):
     superseded_at: datetime | None = None
     user_id: UserId | None = None
     version: Hlc = 0  # tells a returning user's memories from those that were erased
+    former_ids: tuple[MemoryId, ...] = ()  # those before `id`
+    corrects: tuple[MemoryId, ...] = ()  # as in `Memory`
+    corrected_by: MemoryId | None = None  # a colleague's successor, since `superseded_at`
 
     def origin(self, target: Owner | None) -> EarlierRow:
         """What erasures and tombstones can recognise of it, and of its copy for `target`."""
@@ -83,10 +91,18 @@ class ExportedMemory(msgspec.Struct, frozen=True):
     def successor_id(
         self, agent_id: AgentId, project_id: ProjectId | None, user_id: UserId | None = None
     ) -> MemoryId | None:
-        """The id of the copy of the memory that replaced it, if any."""
+        """The id of the copy of the memory that replaced it, or of a colleague's correction."""
         if self.superseded_by is None:
-            return None
+            return self.corrected_by
         return ExportedMemory(self.superseded_by).copy_id(agent_id, project_id, user_id)
+
+    def corrects_of_copy(self, owner: Owner) -> tuple[MemoryId, ...]:
+        """What its copy replaces: the copies of its agent's memories, and its colleagues' ones."""
+        agents = [scope.id for scope, _ in self.epochs if scope.kind is ScopeKind.AGENT]
+        return tuple(
+            ExportedMemory(name).copy_id(*owner) if _is_of(agents, name) else name
+            for name in self.corrects
+        )
 
     def is_same(self, memory: Memory) -> bool:
         """Whether it is this memory or a copy of it."""
@@ -94,6 +110,29 @@ class ExportedMemory(msgspec.Struct, frozen=True):
             self.id,
             self.copy_id(memory.agent_id, memory.project_id, memory.user_id),
         )
+
+
+def _is_of(agents: Sequence[AgentId], memory_id: MemoryId) -> bool:
+    return any(may_own(agent_id, memory_id) for agent_id in agents)
+
+
+async def link_to_originals(tx: Tx, copies: Sequence[tuple[Memory, ExportedMemory]]) -> None:
+    """Give new copies of users' memories their former ids, and the marks of their corrections.
+
+    Such a mark is then checked like any other, and goes if no correction is in force here.
+    """
+    of_users = [(copy, original) for copy, original in copies if original.user_id is not None]
+    former = {copy.id: (*original.former_ids, original.id) for copy, original in of_users}
+    named = await former_ids.store(tx, former)
+    marks = {
+        copy.id: Mark(copy.superseded_by, copy.superseded_at, is_own=True)
+        for copy, original in of_users
+        if original.corrected_by is not None
+    }
+    await corrections.mark(tx, marks)
+    tx.changes.imported_corrections += [
+        copy for copy, _ in of_users if copy.corrects or copy.id in named or copy.id in marks
+    ]
 
 
 async def find_copies(

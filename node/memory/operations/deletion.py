@@ -35,6 +35,7 @@ from node.memory.forget import (
 )
 from node.memory.operations.reads import GetInput
 from node.memory.operations.results import ChangedMemory, HitInfo, changed_memory, hit_info
+from node.memory.reads import present_ids
 from node.search import recall as searching
 from node.search.operations.recall import OwnFilters, recall, resolve_filters
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
@@ -151,7 +152,7 @@ async def delete(call: Call, given: DeletionInput) -> Deletion:
     agent = call.agent(given.agent_id)
     if given.query is not None or given.filters is not None:
         return await _delete_matching(call, agent, given, soft_delete_matching, with_deleted=False)
-    ids = _ids(call, given)
+    ids = await _ids(call, agent, given)
     deleted_now = await soft_delete(
         call.services.writing, agent, ids, actor=call.credential.actor, reason=given.reason
     )
@@ -181,7 +182,7 @@ async def forget(call: Call, given: DeletionInput) -> Deletion:
     agent = call.agent(given.agent_id)
     if given.query is not None or given.filters is not None:
         return await _delete_matching(call, agent, given, forget_matching, with_deleted=True)
-    ids = _ids(call, given)
+    ids = await _ids(call, agent, given)
     result = await forgetting.forget(
         call.services.writing, agent, ids, actor=call.credential.actor, reason=given.reason
     )
@@ -206,8 +207,9 @@ def _recovered(call: Call, given: GetInput, memory: Memory) -> Reply[ChangedMemo
 async def recover(call: Call, given: GetInput) -> Memory:
     """Restore a deleted memory."""
     agent = call.agent(given.agent_id)
+    (memory_id,) = await present_ids(call.services.index, agent, [given.id])
     return await forgetting.recover(
-        call.services.writing, agent, given.id, actor=call.credential.actor
+        call.services.writing, agent, memory_id, actor=call.credential.actor
     )
 
 
@@ -277,7 +279,7 @@ def _check_exclusive(given: DeletionInput, name: str) -> None:
         raise InvalidInput("dry_run requires a filter")
 
 
-def _ids(call: Call, given: DeletionInput) -> list[MemoryId]:
+async def _ids(call: Call, agent: AgentProfile, given: DeletionInput) -> list[MemoryId]:
     """The distinct ids in order. One and several ids have different rate limits."""
     if (given.id is None) == (given.ids is None):
         raise InvalidInput("id or ids is required")
@@ -285,7 +287,7 @@ def _ids(call: Call, given: DeletionInput) -> list[MemoryId]:
         raise InvalidInput("dry_run requires a filter")
     ids = given.ids if given.id is None else [given.id]
     call.spend("forget" if len(ids or ()) == 1 else "batchForget")
-    return list(dict.fromkeys(ids or ()))
+    return list(dict.fromkeys(await present_ids(call.services.index, agent, ids or ())))
 
 
 def _matched(call: Call, found: MatchCount | RecallResult) -> Matches | Candidates:

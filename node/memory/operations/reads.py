@@ -255,15 +255,17 @@ def _memory_history(call: Call, given: HistoryInput, found: HistoryPage) -> Memo
 )
 async def history(call: Call, given: HistoryInput) -> HistoryPage:
     """The events of a memory, also of a deleted one."""
+    agent = call.viewer(given.agent_id)
+    (memory_id,) = await reads.present_ids(call.services.index, agent, [given.id])
     events, more = await reads.events_page(
         call.services.index,
-        call.viewer(given.agent_id),
-        given.id,
+        agent,
+        memory_id,
         limit=given.limit,
         after=given.cursor,
         offset=given.offset,
     )
-    return HistoryPage(given.id, events, more)
+    return HistoryPage(memory_id, events, more)
 
 
 class MemoryPage(msgspec.Struct, frozen=True):

@@ -74,16 +74,18 @@ from storage.errors import (
 from storage.model import (
     AgentProfile,
     Memory,
+    MemoryId,
     Scope,
     ScopeKind,
     Visibility,
     id_text,
+    may_own,
     parse_id,
     version_text,
 )
 from storage.rows.knowledge import hints
 from storage.rows.maintenance.cohorts import Labels
-from storage.rows.memory import revisions
+from storage.rows.memory import former_ids, revisions
 from storage.rows.memory.new_memories import SourceState, source_states
 from storage.rows.memory.sessions import SessionKey
 from storage.user_scope import scopes_of_user
@@ -99,6 +101,7 @@ SourceDigest: TypeAlias = Annotated[
 ]
 """Hash of the content last imported from the memory's external source, as `export` writes it."""
 Amount: TypeAlias = Annotated[int, Field(ge=0, lt=1 << 63), WHOLE]
+Ids: TypeAlias = Annotated[list[Id], Field(max_length=10_000)]
 
 FORMAT: Final = 1
 """The version of exported lines."""
@@ -111,10 +114,11 @@ READ_ONLY: Final = frozenset(
         "updated_at",
         "updated_by",
         "origin_node",
-        "version",
     }
 )
 """Fields of an exported memory that an import does not store."""
+OF_USERS: Final = frozenset({"version", "former_ids", "corrects", "corrected_by"})
+"""Fields that an import reads only if the memory has a user."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -135,7 +139,11 @@ class ImportLine(MemoryInput):
     dated: bool = False  # its `created_at` was given when it was first stored
     superseded_by: Id | None = None
     superseded_at: Timestamp = None
-    version: Version | None = None  # read only for a memory with a user
+    # The next four are read only for a memory with a user.
+    version: Version | None = None
+    former_ids: Ids | None = None
+    corrects: Ids | None = None
+    corrected_by: Id | None = None
     session: ImportedSession | None = None
     hints: Hints | None = None
     to_agent: Name | None = None
@@ -154,10 +162,11 @@ def _without_read_only(value: object) -> object:
     if not isinstance(value, dict):
         return value
     line = {name: each for name, each in value.items() if name not in READ_ONLY}
-    if value.get("user_id") is not None and "version" in value:
-        line["version"] = value["version"]
+    if value.get("user_id") is None:
+        line = {name: each for name, each in line.items() if name not in OF_USERS}
     if line.get("superseded_by") is None:
-        line.pop("superseded_at", None)
+        if line.get("corrected_by") is None:
+            line.pop("superseded_at", None)
     elif line.get("id") is None or line.get("superseded_at") is None:
         # Earlier releases exported too little to restore the link. Archiving the memory keeps it
         # from becoming current again.
@@ -228,6 +237,9 @@ class ExportLine(RowFields):
     source_visibility: Omittable[str] = UNSET
     session: Omittable[ExportedSession] = UNSET
     hints: Omittable[list[str]] = UNSET
+    former_ids: Omittable[list[str]] = UNSET  # of a user's memory, before earlier imports
+    corrects: Omittable[list[str]] = UNSET  # the memories that a user's memory replaces
+    corrected_by: Omittable[str] = UNSET  # the colleague's memory that hides a user's memory
 
 
 class ImportedLine(Result):
@@ -311,16 +323,21 @@ async def encode_export(call: Call, rows: Sequence[Memory]) -> bytes:
     sources = await call.services.db.read(source_states, ids) if ids else {}
     known = await call.services.db.read(sessions_of, rows) if ids else {}
     questions = await call.services.db.read(hints.of_memories, [row.id for row in rows])
+    of_users = [row.id for row in rows if row.user_id is not None]
+    former = await call.services.db.read(former_ids.of_memories, of_users) if of_users else {}
     lines = [_export_line(call, row, sources.get(row.id)) for row in rows]
     for row, line in zip(rows, lines, strict=True):
         line.session, line.hints = known.get(row.id, UNSET), questions.get(row.id, UNSET)
+        line.former_ids = [*map(id_text, former.get(row.id, ()))] or UNSET
     return b"".join(encode(line) + b"\n" for line in lines)
 
 
 def _export_line(call: Call, row: Memory, source: SourceState | None) -> ExportLine:
-    # The correction may still be removed, but an import would keep the memory superseded for good.
-    if row.corrected:
-        row = replace(row, superseded_by=None, superseded_at=None)
+    # A correction may still be removed, but an import keeps a `superseded_by` for good.
+    corrected_by = _corrected_by(row)
+    if corrected_by is not None:
+        since = None if row.user_id is None else row.superseded_at
+        row = replace(row, superseded_by=None, superseded_at=since)
     info = memory_info(call.services, row)
     line = ExportLine(
         **stored_fields(info), format=FORMAT, epochs=[row.agent_epoch, row.project_epoch]
@@ -330,7 +347,18 @@ def _export_line(call: Call, row: Memory, source: SourceState | None) -> ExportL
     line.superseded_at, line.dated = info.superseded_at or UNSET, row.dated or UNSET
     if source is not None:
         line.source_digest, line.source_visibility = source.digest.hex(), source.visibility.value
+    if row.user_id is not None:
+        line.corrects = [*map(id_text, row.corrects)] or UNSET
+        line.corrected_by = UNSET if corrected_by is None else id_text(corrected_by)
     return line
+
+
+def _corrected_by(row: Memory) -> MemoryId | None:
+    """Its successor if that is a colleague's, also if the mark is for a former id."""
+    successor = row.superseded_by
+    if successor is None or row.corrected:
+        return successor
+    return None if row.user_id is None or may_own(row.agent_id, successor) else successor
 
 
 @operation(
@@ -537,6 +565,9 @@ def _exported(line: ImportLine) -> ExportedMemory:
         line.superseded_at,
         line.user_id,
         line.version or 0,
+        former_ids=tuple(line.former_ids or ()),
+        corrects=tuple(line.corrects or ()),
+        corrected_by=line.corrected_by if line.superseded_at and not line.superseded_by else None,
     )
 
 

@@ -56,6 +56,7 @@ from node.memory.operations.results import (
     changed_memory,
     stored_memory,
 )
+from node.memory.reads import present_ids
 from node.memory.writing import remember as remembering
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import (
@@ -625,9 +626,9 @@ async def modify(call: Call, given: ModifyInput) -> Memory | int:
     actor = call.credential.actor
     agent = call.agent(given.agent_id)
     if given.id is not None:
-        version = given.if_version
+        (memory_id,) = await present_ids(context, agent, [given.id])
         return await modifying.modify(
-            context, agent, given.id, changes, if_version=version, actor=actor
+            context, agent, memory_id, changes, if_version=given.if_version, actor=actor
         )
     if given.if_version is not None:
         raise InvalidInput("if_version and filters cannot be combined")

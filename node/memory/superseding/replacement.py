@@ -31,7 +31,7 @@ from storage.model import (
     to_ms,
 )
 from storage.postgres.pool import Tx
-from storage.rows.memory import corrections, memories
+from storage.rows.memory import corrections, former_ids, memories
 from storage.rows.memory.corrections import Mark
 
 MAX_INHERITED: Final = 64
@@ -48,10 +48,13 @@ async def lock_replaced(
     Those that an equal memory replaced already are left out, so a request can be repeated.
     `taken` are the memories that earlier drafts of the same batch replace.
     """
-    rows = {row.id: row for row in await memories.lock_live(tx, draft.replaces)}
+    ids = draft.replaces
+    if new.user_id is not None:
+        ids = tuple(await former_ids.present_ids(tx, ids, new.user_id))
+    rows = {row.id: row for row in await memories.lock_live(tx, ids)}
     equal = await memories.find_duplicate(tx, new, mergeable=True)
     found: list[Predecessor] = []
-    for memory_id in dict.fromkeys(draft.replaces):
+    for memory_id in dict.fromkeys(ids):
         row = rows.get(memory_id)
         name = id_text(memory_id)
         if equal is not None and memory_id in equal.corrects:

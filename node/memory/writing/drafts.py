@@ -345,6 +345,7 @@ def new_memory(
         dated=draft.created_at is not None and (exported is None or exported.dated),
         superseded_by=successor,
         superseded_at=None if exported is None else exported.superseded_at,
+        corrects=() if exported is None else exported.corrects_of_copy(prepared.owner),
         updated_at=now,
         updated_by=draft.actor,
         origin_node=context.node.node_id,

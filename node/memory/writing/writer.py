@@ -21,7 +21,7 @@ from gossip.hooks import Announced
 from node.index.context import IndexContext
 from node.index.correction_index import Predecessor
 from node.memory.context import WriteContext
-from node.memory.imports.exported_memory import find_copies
+from node.memory.imports.exported_memory import find_copies, link_to_originals
 from node.memory.settings import Quotas
 from node.memory.soft_delete import expire_rows
 from node.memory.superseding import marks
@@ -226,6 +226,13 @@ async def store_batch(
             and (state := batch[position].source_state) is not None
         },
     )
+    copies = [
+        (new[position].memory, original)
+        for position in ordered
+        if new[position].memory.id in added and (original := batch[position].draft.exported)
+    ]
+    if copies:
+        await link_to_originals(tx, copies)
     announced: dict[int, Announced] = {}
     for position in ordered:
         made = new[position]
@@ -327,7 +334,7 @@ async def _admit(
             memory = await as_successor(tx, memory, old)
         admitted[position] = memory
         replaced[position] = old
-        taken.update(draft.draft.replaces)
+        taken.update(draft.draft.replaces, (each.id for each in old))
     return outcomes, admitted, replaced
 
 

@@ -22,7 +22,9 @@ class Mark(NamedTuple):
 
     successor: MemoryId | None
     since: datetime | None
-    is_own: bool = False  # the successor is of the same agent
+    is_own: bool = (
+        False  # the home withdraws it: the successor is its agent's, or names a former id
+    )
 
 
 CURRENT: Final = Mark(None, None)

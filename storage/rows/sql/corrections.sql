@@ -1,6 +1,7 @@
 -- A successor's `corrects` names the memories that it replaces. One of those is `replaced` on its home
 -- if the successor is of the same agent, and `corrected` otherwise. Any other `superseded_by` is final
 -- here, as for an abandoned turn or an earlier value of a claim.
+-- A name may be a former id of a memory that has moved. Only its home knows that id, so the memory is `replaced` there.
 
 -- name: involved
 -- The successors, and the memories that are marked because of one.
@@ -8,24 +9,25 @@ SELECT id, corrects, corrected OR replaced AS is_marked FROM memories
 WHERE (superseded_by IS NOT NULL AND (corrected OR replaced)) OR corrects IS NOT NULL;
 
 -- name: verdicts
--- For each of these memories, the present mark and the oldest successor in force. A colleague's counts
--- only while it is shared, and on the memory's home only if the author can read it or has retired. Of two
--- memories that name each other, the newer version wins; for one agent the newer memory, since marks change versions.
+-- For each memory that has or had one of these ids, the present mark and the oldest successor in force. A colleague's
+-- counts only while it is shared, and on the memory's home only if the author can read it or has retired. Of two memories
+-- that name each other, the newer version wins; where marks change versions, the newer memory does.
 SELECT o.id, o.agent_id, EXISTS (SELECT FROM live_rows l WHERE l.id = o.id OFFSET 0) AS is_live, n.expires_at,
        o.superseded_by, o.superseded_at, o.replaced,
        n.id AS successor, CASE WHEN n.id IS NOT NULL THEN greatest(n.created_at, o.created_at) END AS since,
-       coalesce(n.agent_id = o.agent_id, false) AS is_own
+       coalesce(n.agent_id = o.agent_id OR o.id::bytea <> ALL (n.corrects), false) AS is_own
 FROM memories o LEFT JOIN LATERAL (
-    SELECT c.id, c.agent_id, c.created_at, c.expires_at
-    FROM (SELECT s.id, s.created_at, s.first_hlc FROM (
-              SELECT id, created_at, first_hlc FROM memories
-              WHERE corrects @> ARRAY[o.id::bytea] AND corrects IS NOT NULL AND id <> o.id OFFSET 0) s
+    SELECT c.id, c.agent_id, c.created_at, c.expires_at, c.corrects
+    FROM (SELECT s.id, s.created_at, s.first_hlc, s.former_ids FROM (
+              SELECT id, created_at, first_hlc, former_ids FROM memories
+              WHERE corrects && array_prepend(o.id::bytea, o.former_ids) AND corrects IS NOT NULL AND id <> o.id OFFSET 0) s
           ORDER BY s.created_at, s.first_hlc, s.id OFFSET 0) s
     CROSS JOIN LATERAL (
-        SELECT c.id, c.agent_id, c.created_at, c.expires_at FROM live_rows c
+        SELECT c.id, c.agent_id, c.created_at, c.expires_at, c.corrects FROM live_rows c
         WHERE c.id = s.id AND c.user_id IS NOT DISTINCT FROM o.user_id
           AND o.kind = 'cell' AND o.source_type IS DISTINCT FROM 'store-item'
-          AND NOT (coalesce(c.id::bytea = ANY (o.corrects), false) AND CASE WHEN c.agent_id = o.agent_id
+          AND NOT (coalesce(o.corrects && array_prepend(c.id::bytea, s.former_ids), false) AND
+                   CASE WHEN c.agent_id = o.agent_id OR coalesce(o.former_ids, s.former_ids) IS NOT NULL
                    THEN (o.first_hlc, o.id) > (c.first_hlc, c.id) ELSE (o.hlc, o.id) > (c.hlc, c.id) END)
           AND CASE WHEN c.agent_id = o.agent_id
               THEN c.visibility <> 'archived' AND (c.expires_at IS NULL OR c.expires_at > :now)
@@ -40,7 +42,8 @@ FROM memories o LEFT JOIN LATERAL (
     ) c
     ORDER BY s.created_at, s.first_hlc, s.id LIMIT 1
 ) n ON true
-WHERE o.id = ANY (:ids::bytea[])
+WHERE o.id = ANY (:ids::bytea[] || ARRAY(
+      SELECT id::bytea FROM memories WHERE former_ids && :ids::bytea[] AND former_ids IS NOT NULL))
   AND (o.superseded_by IS NULL OR ((o.corrected OR o.replaced) AND coalesce(o.source_id, '') NOT LIKE 'abandoned:%'));
 
 -- name: unnamed

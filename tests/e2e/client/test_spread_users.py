@@ -11,7 +11,8 @@ import asyncpg
 import pytest
 import yaml
 
-from mnemesh import AsyncClient, BlockingClient, NodeUnavailable
+from mnemesh import AsyncClient, BlockingClient, NodeUnavailable, Refused, conversation
+from mnemesh.adapters.openai_agents import MnemeshSession
 from ops.examples import shards as example
 from ops.examples.shards import CannotMove, Shards, choose
 from ops.mesh.mesh_run import wait_until
@@ -94,6 +95,7 @@ async def application(server, nodes):
                 fingerprint=node.api.get("/api/node")["fingerprint"],
                 agent="support",
                 connect_timeout_s=5,
+                require_user=True,
             )
             agents[name] = await stack.enter_async_context(client)
         yield SimpleNamespace(shards=Shards(pool, agents, "ab"), agents=agents, pool=pool)
@@ -169,6 +171,129 @@ def test_a_large_history_moves_there_and_back_with_its_edits_and_items(server, n
                     assert await everything(user) == before
 
     asyncio.run(main())
+
+
+async def colleagues(app, name):
+    """The agent of this name on each node."""
+    return {node: await (await c.project("shop")).agent(name) for node, c in app.agents.items()}
+
+
+async def all_see(clients, user_id, expected):
+    """Wait until these are the user's current memories for each client."""
+    async with asyncio.timeout(WAIT_S):
+        for client in clients:
+            while True:
+                page = await client.list(user_id=user_id, include_general=False)
+                if sorted(each.content for each in page.memories) == sorted(expected):
+                    break
+                await asyncio.sleep(0.1)
+
+
+async def move_alone(user_id, source, target):
+    """Move what one agent has, while its colleagues stay."""
+    lines = await source.api.export_memories(user_id=user_id)
+    await example._copy(lines, target)
+    await source.forget([line.id for line in lines], user_id=user_id)
+
+
+@pytest.mark.parametrize("with_team", [True, False])
+def test_corrections_hold_when_a_user_moves_and_end_when_they_are_forgotten(
+    server, nodes, with_team
+):
+    user_id = user_on("a", f"corrected-{with_team}")
+
+    async def main():
+        async with application(server, nodes) as app:
+            support, billing = app.agents, await colleagues(app, "billing")
+
+            async def says(agent, text, replaces=()):
+                options = {"user_id": user_id, "visibility": "global", "replaces": replaces}
+                return await agent["a"].remember(text, **options)
+
+            york = await says(support, "Lives in York", await says(billing, "Lives in Leeds"))
+            card = await says(billing, "Pays by card", await says(support, "Pays by cheque"))
+            tea = await says(support, "Drinks tea")
+            await says(support, "Drinks tea", await says(billing, "Drinks coffee", tea))
+            current = ["Lives in York", "Pays by card", "Drinks tea"]
+            for source, target in ("ac", "cb", "ba", "ac"):
+                if with_team:
+                    await app.shards.move(user_id, target)
+                else:
+                    await move_alone(user_id, support[source], support[target])
+                await all_see(support.values(), user_id, current)
+
+            await support["c"].forget(york, user_id=user_id)
+            await billing["c" if with_team else "a"].forget(card, user_id=user_id)
+            current = ["Lives in Leeds", "Pays by cheque", "Drinks tea"]
+            await all_see(support.values(), user_id, current)
+
+    asyncio.run(main())
+
+
+def test_a_user_moves_with_the_private_memories_of_all_agents(server, nodes):
+    user_id = user_on("a", "team")
+
+    async def main():
+        async with application(server, nodes) as app:
+            billing = Shards(app.pool, await colleagues(app, "billing"), "ab")
+            returns = await (await app.agents["a"].project("shop")).agent("returns")
+            stranger = await (await app.agents["a"].project("garage")).agent("fitter")
+            await returns.remember("Sent boots back", user_id=user_id)
+            await stranger.remember("Drives a van", user_id=user_id)
+            async with billing.user(user_id) as user:
+                await user.remember("Owes ten pounds")
+            await app.shards.move(user_id, "c")
+            async with billing.user(user_id) as user:
+                assert [x.content for x in (await user.list(include_general=False)).memories] == [
+                    "Owes ten pounds"
+                ]
+
+    asyncio.run(main())
+    texts = {node: sorted(found) for node, found in stored(server, user_id).items()}
+    assert texts == {"a": ["Drives a van"], "c": ["Owes ten pounds", "Sent boots back"]}
+
+
+def test_the_ids_from_before_a_move_still_work_for_that_user_alone(server, nodes):
+    user_id = user_on("a", "ids")
+
+    async def main():
+        async with application(server, nodes) as app:
+            async with app.shards.user(user_id) as user:
+                kept, old = await user.remember("Wears size 9"), await user.remember("Is in Oslo")
+            for target in "cb":
+                await app.shards.move(user_id, target)
+            with pytest.raises(Refused, match="not found"):
+                await app.agents["b"].get(kept, user_id="another")
+            async with app.shards.user(user_id) as user:
+                assert (await user.modify(kept, pinned=True)).pinned
+                await user.delete(kept)
+                await user.recover(kept)
+                assert (await user.get(kept)).content == "Wears size 9"
+                assert (await user.history(kept))[-1].event == "recovered"
+                await user.remember("Is in Rome", replaces=old)
+                await user.forget(kept)
+            await all_see([app.agents["b"]], user_id, ["Is in Rome"])
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("removal", ["pop_item", "clear_session"])
+def test_a_moved_session_forgets_the_turns_that_it_removes(server, nodes, removal):
+    user_id = user_on("a", removal)
+    said = {"role": "user", "content": "I take lithium"}
+
+    async def main():
+        async with application(server, nodes) as app:
+            with conversation("ticket-7", user_id=user_id):
+                await MnemeshSession("chat", app.agents["a"], recall=True).add_items([said])
+            for target in "cb":
+                await app.shards.move(user_id, target)
+            assert said["content"] in stored(server, user_id)["b"]
+            with conversation("ticket-7", user_id=user_id):
+                await getattr(MnemeshSession("chat", app.agents["b"], recall=True), removal)()
+
+    asyncio.run(main())
+    assert said["content"] not in stored(server, user_id).get("b", [])
 
 
 def test_the_next_call_finishes_a_move_whose_node_was_killed(server, nodes):

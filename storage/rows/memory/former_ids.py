@@ -1,0 +1,39 @@
+"""The ids that a user's memories had before they moved to another agent or node."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from storage.model import AgentId, MemoryId
+from storage.postgres.pool import Tx
+from storage.postgres.queries import load
+from storage.users import UserId
+
+SQL = load("former_ids")
+
+
+async def of_memories(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, tuple[MemoryId, ...]]:
+    """The former ids of those memories that have any, oldest first."""
+    rows = await tx.fetch(SQL.of_memories, ids=list(ids))
+    return {row["id"]: tuple(row["former_ids"]) for row in rows}
+
+
+async def store(tx: Tx, former: Mapping[MemoryId, Sequence[MemoryId]]) -> set[MemoryId]:
+    """Give new memories their former ids; returns those that a correction names by one."""
+    pairs = [(memory_id, one) for memory_id, ids in former.items() for one in ids]
+    if not pairs:
+        return set()
+    ids, former_ids = map(list, zip(*pairs, strict=True))
+    return {row["id"] for row in await tx.fetch(SQL.store, ids=ids, former_ids=former_ids)}
+
+
+async def present_ids(
+    tx: Tx, ids: Sequence[MemoryId], user_id: UserId, agent_id: AgentId | None = None
+) -> list[MemoryId]:
+    """The ids, with the present one in place of each that a memory of the user had before a move.
+
+    With `agent_id`, only the memories of that agent count.
+    """
+    rows = await tx.fetch(SQL.present_ids, ids=list(ids), user_id=user_id, agent_id=agent_id)
+    present = {row["former_id"]: row["id"] for row in rows}
+    return [present.get(each, each) for each in ids]

@@ -5,36 +5,36 @@ agent = Agent(client=model, context_providers=[MnemeshContextProvider(client)])
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from functools import partial, wraps
-from typing import Any, Final, TypeVar
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, Final
 
+from mnemesh.adapters.acting import acting, refuse_lost_user
+from mnemesh.adapters.agent_framework_runs import find_early_runs, has_early_run, passing_on_user
 from mnemesh.adapters.common import (
     CONTEXT_TOKENS,
     Visibility,
-    acting,
     awaitable,
+    destination_of,
     key_for_turns,
     query_of,
     requires,
+    session_key,
     turn_of,
 )
 from mnemesh.adapters.outages import OutageGuard
+from mnemesh.adapters.patches import Patch, Patches
 from mnemesh.client import BlockingClient, Client
-from mnemesh.client.conversations import running_for
+from mnemesh.client.conversations import current_conversation, storing_user
 
 with requires("agent-framework-core"):
-    import agent_framework
     from agent_framework import (
         AgentSession,
         CompactionProvider,
         ContextProvider,
         Message,
-        ResponseStream,
         SessionContext,
     )
-
-T = TypeVar("T")
 
 NO_NAME: Final = "UnnamedAgent"
 """What the framework gives as the author if an agent has no name."""
@@ -66,6 +66,8 @@ class MnemeshContextProvider(ContextProvider):
         self._visibility = visibility
         self._max_tokens = max_tokens
         self._guard = OutageGuard(client, strict=strict)
+        _PATCHES.apply(has_users=True)
+        find_early_runs()
 
     async def before_run(
         self, *, agent: Any, session: AgentSession, context: SessionContext, state: dict[str, Any]
@@ -73,14 +75,18 @@ class MnemeshContextProvider(ContextProvider):
         """Add the context as instructions, which unlike messages stay out of every history."""
         query = query_of(_subject(context.input_messages))
         own_turns = not _has_whole_history(agent, context)
-        client = acting(self._client, session.state.get("user_id"))
-        key = key_for_turns(session.session_id)
-        # A stream can end after the block in which it began.
-        context.metadata[self.source_id] = {"user_id": client.user_id, "key": key}
-        found = await self._guard.acall(
-            partial(client.context, query, self._max_tokens, session=key, own_turns=own_turns),
-            f"no context was recalled for the session {key!r}",
-        )
+        named = session.state.get("user_id")
+        # A stream can end outside the block in which it began.
+        context.metadata[self.source_id] = {
+            "user_id": self._writer() if named is None else named,
+            "key": key_for_turns(session.session_id),
+        }
+        key = session_key(current_conversation().key or session.session_id)
+        with acting(self._client, "read", named) as client:
+            found = await self._guard.acall(
+                partial(client.context, query, self._max_tokens, session=key, own_turns=own_turns),
+                f"no context was recalled for the session {key!r}",
+            )
         if found is not None and found.text:
             context.extend_instructions(self.source_id, found.text)
 
@@ -98,12 +104,22 @@ class MnemeshContextProvider(ContextProvider):
             return
         began = context.metadata.get(self.source_id, {})  # empty if the framework skipped that step
         named = session.state.get("user_id")
-        client = acting(self._client, began.get("user_id") if named is None else named)
+        user_id = (began.get("user_id") or self._writer()) if named is None else named
+        if user_id is None and has_early_run():
+            refuse_lost_user("a user's run began before the first provider was created")
         key = began.get("key") or key_for_turns(session.session_id)
-        await self._guard.acall(
-            partial(client.append_turns, key, turns, only_new=True, visibility=self._visibility),
-            f"an exchange of the session {key!r} was not stored",
-        )
+        with acting(self._client, "store", user_id) as client:
+            await self._guard.acall(
+                partial(
+                    client.append_turns, key, turns, only_new=True, visibility=self._visibility
+                ),
+                f"an exchange of the session {key!r} was not stored",
+            )
+
+    def _writer(self) -> str | None:
+        """The user for whom a session that names none would store now."""
+        is_required = destination_of(self._client).require_user
+        return self._client.user_id or storing_user(is_required=is_required)
 
 
 def _subject(messages: Sequence[Message]) -> str:
@@ -135,42 +151,20 @@ def _unanswered(messages: Sequence[Message]) -> list[Message]:
     return found
 
 
-def _user_of_run(agent: Any, session: AgentSession | None) -> str | None:
-    """The user of the session, else that of the agent's provider.
-
-    The session counts without a provider too, since a router or a workflow has no memory of its
-    own, and passes the user's words on to agents that have one.
-    """
-    of_session = None if session is None else session.state.get("user_id")
-    if isinstance(of_session, str) and of_session.strip():
-        return of_session
+def _user_of_agent(agent: Any) -> str | None:
     for provider in agent.context_providers:
         if isinstance(provider, MnemeshContextProvider) and provider._client.user_id:
             return provider._client.user_id
     return None
 
 
-def _passing_on_user(run: Callable[..., Any]) -> Callable[..., Any]:
-    """`pass_on_user` for the method `run`, which returns a stream or something to await."""
-
-    @wraps(run)
-    def wrapper(agent: Any, *args: Any, **kwargs: Any) -> Any:
-        user_id = _user_of_run(agent, kwargs.get("session"))
-        result = run(agent, *args, **kwargs)
-        if user_id is None:
-            return result
-        if isinstance(result, ResponseStream):
-            return result.with_pull_context_manager(partial(running_for, user_id))
-        return _await_for(user_id, result)
-
-    return wrapper
-
-
-async def _await_for(user_id: str, run: Awaitable[T]) -> T:
-    with running_for(user_id):
-        return await run
-
-
-for _name in ("Agent", "RawAgent", "WorkflowAgent", "FunctionalWorkflowAgent"):
-    if _kind := getattr(agent_framework, _name, None):  # the last one is experimental
-        _kind.run = _passing_on_user(_kind.run)
+_RUN: Final = passing_on_user(_user_of_agent)
+_PATCHES: Final = Patches(
+    "agent-framework-core",
+    [
+        Patch("agent_framework:Agent.run", _RUN),  # its middleware runs outside of `RawAgent.run`
+        Patch("agent_framework:RawAgent.run", _RUN),
+        Patch("agent_framework:WorkflowAgent.run", _RUN),
+        Patch("agent_framework:FunctionalWorkflowAgent.run", _RUN, is_optional=True),
+    ],
+)

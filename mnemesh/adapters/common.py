@@ -1,8 +1,9 @@
-"""What the adapters share: their import error, the client for a call, and a node's limits."""
+"""What the adapters share: import errors, warnings, awaitable calls, and a node's limits."""
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import threading
 import unicodedata
 from collections.abc import Callable, Iterator
@@ -13,11 +14,13 @@ from functools import partial
 from hashlib import sha256
 from typing import Any, Final, Literal, TypeAlias, TypeVar, cast
 
-from mnemesh.client import BlockingClient, Client
+from mnemesh.client import BlockingClient, Client, ClientError
 from mnemesh.client.chat import MAX_OUTPUT_BYTES, plain_messages, shortened
-from mnemesh.client.conversations import current_conversation, default_user
+from mnemesh.client.connection import Destination
+from mnemesh.client.conversations import storing_key
 
-C = TypeVar("C", Client, BlockingClient)
+log = logging.getLogger("mnemesh.adapters")
+
 T = TypeVar("T")
 
 Visibility: TypeAlias = Literal["global", "private"] | None
@@ -41,6 +44,15 @@ def requires(package: str) -> Iterator[None]:
         raise type(error)(message, name=error.name) from error
 
 
+def warn(text: str) -> None:
+    log.warning("mnemesh: %s", ClientError(text))  # a node's log withholds plain texts
+
+
+def destination_of(client: Client | BlockingClient) -> Destination:
+    """The node that a client calls, and the options with which the client was opened."""
+    return client._shared.destination if isinstance(client, Client) else client._destination
+
+
 def awaitable(client: Client | BlockingClient) -> Client:
     """The client for an asyncio program. The calls of a blocking one run in threads."""
     if isinstance(client, BlockingClient):
@@ -61,6 +73,10 @@ class _InThreads:
     @property
     def user_id(self) -> str | None:
         return cast("str | None", self._target.user_id)
+
+    @property
+    def _destination(self) -> Destination:
+        return destination_of(self._target)
 
     def for_user(self, user_id: str) -> _InThreads:
         return _InThreads(self._target.for_user(user_id))
@@ -94,20 +110,9 @@ def in_thread(work: Callable[[], T]) -> Future[T]:
     return outcome
 
 
-def acting(client: C, user_id: str | None = None) -> C:
-    """The client for a call of an adapter that names this user or none.
-
-    If neither the call nor the client names a user, it is that of the conversation or of the run
-    around the call.
-    """
-    if user_id is None and client.user_id is None:
-        user_id = default_user()
-    return client if user_id is None else client.for_user(user_id)
-
-
 def key_for_turns(session_id: str) -> str:
     """The session for turns that are stored now: the conversation's, else the framework's own."""
-    return session_key(current_conversation().key or session_id)
+    return session_key(storing_key() or session_id)
 
 
 def session_key(name: str) -> str:

@@ -9,17 +9,18 @@ serves only the calls that list and delete.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from contextlib import nullcontext
-from functools import partial, wraps
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import Any, Final
 from uuid import uuid4
 
+from mnemesh.adapters.acting import acting, check_call_for_nobody
 from mnemesh.adapters.common import (
     CONTEXT_TOKENS,
     MAX_HITS,
     Visibility,
-    acting,
+    destination_of,
     key_for_turns,
     query_of,
     requires,
@@ -36,16 +37,23 @@ from mnemesh.adapters.crewai_records import (
     record_of,
     scope_marks,
 )
-from mnemesh.adapters.crewai_steps import RUN_METHODS, STEP, Prompting, Saving, SavingByTool
-from mnemesh.adapters.runs import noting_errors, pass_on_user
+from mnemesh.adapters.crewai_steps import (
+    LITE_AGENT,
+    NOT_STORED,
+    STEP,
+    STEP_PATCHES,
+    Prompting,
+    Saving,
+    SavingByTool,
+    is_unannounced_run,
+)
+from mnemesh.adapters.patches import Patch, Patches
+from mnemesh.adapters.runs import Step, enclosing, noting_errors, passing_on, raising_hidden_errors
 from mnemesh.client import BlockingClient, Hit, InvalidArgument, NodeUnavailable
 from mnemesh.client.conversations import current_conversation
 from mnemesh.scrub import without_context
 
 with requires("crewai"):
-    from crewai import Agent, Crew, Flow
-    from crewai.agents.agent_builder.base_agent import BaseAgent
-    from crewai.lite_agent import LiteAgent
     from crewai.memory.types import MemoryMatch
     from crewai.memory.types import MemoryRecord as Record
     from crewai.memory.unified_memory import Memory
@@ -88,10 +96,15 @@ class MnemeshMemory(Memory):
         bound = client if user_id is None else client.for_user(user_id)
         backend = Backend(bound, visibility, max_tokens, strict=strict)
         super().__init__(storage=backend, root_scope=root_scope, read_only=read_only)
+        STEP_PATCHES.apply()
+        _RUN_PATCHES.apply(has_users=bound.user_id is not None)
 
     def extract_memories(self, content: str) -> list[str]:
         """One memory: a finished run's request with its result, or any other text as it is."""
         step = STEP.get()
+        if not isinstance(step, Saving) and is_unannounced_run(content):
+            STEP_PATCHES.warn("saves a run in a way that this adapter does not know", NOT_STORED)
+            return []
         content = step.note if isinstance(step, Saving) else without_context(content).strip()
         return [content] if content else []
 
@@ -115,8 +128,10 @@ class MnemeshMemory(Memory):
             return None
         step = STEP.get()
         path = join_scope_paths(root_scope or self.root_scope, scope)
-        with noting_errors() if isinstance(step, Saving) else nullcontext():
-            client = acting(self.storage.client, source)
+        with (
+            noting_errors() if isinstance(step, Saving) else nullcontext(),
+            acting(self.storage.client, "store", source) as client,
+        ):
             is_run = isinstance(step, Saving) and content == step.note
             if isinstance(step, Saving) and is_run and (step.is_chat or client.user_id):
                 self._store_exchange(client, step, path)
@@ -177,26 +192,33 @@ class MnemeshMemory(Memory):
         """
         searches = filters_of(join_scope_paths(self.root_scope, scope), categories)
         if isinstance(step := STEP.get(), Prompting):
-            with noting_errors():
-                return self._contexts(acting(self.storage.client, source), step, searches)
+            with noting_errors(), acting(self.storage.client, "read", source) as client:
+                return self._contexts(client, step, searches)
         text = query_of(query)
         if not text:
             return []
         all_users = include_private and source is None
-        client = self.storage.client if all_users else acting(self.storage.client, source)
         hits: dict[str, Hit] = {}
-        for filters in searches:
-            recall = partial(
-                client.recall,
-                text,
-                limit=min(limit, MAX_HITS),
-                filters=filters,
-                all_users=all_users,
-            )
-            if answer := self.storage.guard.call(recall, "no memories were recalled for a search"):
-                hits.update((hit.id, hit) for hit in answer.hits)
+        with self._searching(source, all_users=all_users) as client:
+            for filters in searches:
+                recall = partial(
+                    client.recall,
+                    text,
+                    limit=min(limit, MAX_HITS),
+                    filters=filters,
+                    all_users=all_users,
+                )
+                answer = self.storage.guard.call(recall, "no memories were recalled for a search")
+                hits.update((hit.id, hit) for hit in (answer.hits if answer else ()))
         best = sorted(hits.values(), key=lambda hit: hit.score, reverse=True)[:limit]
         return [MemoryMatch(record=record_of(hit), score=hit.score) for hit in best]
+
+    def _searching(self, source: str | None, *, all_users: bool) -> AbstractContextManager[Any]:
+        client = self.storage.client
+        if not all_users:
+            return acting(client, "read", source)
+        check_call_for_nobody("read", is_required=destination_of(client).require_user)
+        return nullcontext(client)
 
     def _contexts(
         self, client: BlockingClient, prompt: Prompting, searches: Sequence[Any]
@@ -231,18 +253,24 @@ class MnemeshMemory(Memory):
         importance: float | None = None,
     ) -> Record:
         """Change one of the agent's own memories. Its scope cannot change."""
-        client = acting(self.storage.client)
-        memory = client.get(record_id)
-        stored = record_of(memory)
-        if self.read_only:
-            return stored
-        if scope is not None and join_scope_paths(None, scope) != stored.scope:
-            raise InvalidArgument("scope cannot be changed: forget the memory and store it again")
-        if metadata is not None:
-            metadata = {**metadata, **scope_marks(memory)}
-        changed = client.modify(
-            record_id, content=content, tags=categories, metadata=metadata, importance=importance
-        )
+        with acting(self.storage.client, "read" if self.read_only else "change") as client:
+            memory = client.get(record_id)
+            stored = record_of(memory)
+            if self.read_only:
+                return stored
+            if scope is not None and join_scope_paths(None, scope) != stored.scope:
+                raise InvalidArgument(
+                    "scope cannot be changed: forget the memory and store it again"
+                )
+            if metadata is not None:
+                metadata = {**metadata, **scope_marks(memory)}
+            changed = client.modify(
+                record_id,
+                content=content,
+                tags=categories,
+                metadata=metadata,
+                importance=importance,
+            )
         return record_of(changed)
 
 
@@ -253,42 +281,55 @@ def _memory_of(owner: object) -> MnemeshMemory | None:
     return backing if isinstance(backing, MnemeshMemory) else None
 
 
-def _user_of(owner: object, arguments: Mapping[str, Any] | None = None) -> str | None:
+def _user_of(owner: object) -> str | None:
     """The user to whom the memory of an agent, a crew or a flow is bound."""
     memory = _memory_of(owner)
     return None if memory is None else memory.storage.client.user_id
 
 
-def _user_of_crew(crew: Crew, arguments: Mapping[str, Any]) -> str | None:
-    """The user of a crew's memory, else the only user of its agents' memories.
+def _run_of_agent(agent: object, /, *_: Any, **__: Any) -> Step:
+    return raising_hidden_errors(_user_of(agent))
+
+
+def _run_of_flow(flow: object, /, *_: Any, **__: Any) -> Step:
+    return passing_on(_user_of(flow))
+
+
+def _run_of_crew(crew: Any, /, *_: Any, **__: Any) -> Step:
+    """It has the user of the crew's memory, else the only user of its agents' memories.
 
     Each task gets the outputs of the earlier ones, so one agent's user concerns the whole crew.
     """
     agents = [crew.manager_agent, *crew.agents, *(task.agent for task in crew.tasks)]
     users = {*map(_user_of, agents)} - {None}
-    return _user_of(crew) or (users.pop() if len(users) == 1 else None)
+    return passing_on(_user_of(crew) or (users.pop() if len(users) == 1 else None))
 
 
-def _keep_memory_in_copies() -> None:
+def _keeping_memory(copy: Callable[..., Any], agent: Any, args: Any, kwargs: Any) -> Any:
     """Make a copy of an agent, as in `kickoff_for_each`, keep its `MnemeshMemory`.
 
     `copy` builds the agent again from its dumped fields, which turns any subclass of `Memory` into
     a plain one. That one would send the agent's texts to CrewAI's default provider.
     """
-    original_copy = BaseAgent.copy
-
-    @wraps(original_copy)
-    def copy(agent: BaseAgent) -> BaseAgent:
-        copied = original_copy(agent)
-        if _memory_of(agent) is not None:
-            copied.memory = agent.memory
-        return copied
-
-    BaseAgent.copy = copy
+    copied = copy(*args, **kwargs)
+    if _memory_of(agent) is not None:
+        copied.memory = agent.memory
+    return copied
 
 
-_keep_memory_in_copies()
-pass_on_user(Agent, RUN_METHODS, _user_of)
-pass_on_user(LiteAgent, RUN_METHODS, _user_of)
-pass_on_user(Crew, ("kickoff", "akickoff"), _user_of_crew)
-pass_on_user(Flow, ("kickoff_async", "resume_async"), _user_of)
+def _patches() -> Iterator[Patch]:
+    for name in ("execute_task", "aexecute_task", "kickoff", "kickoff_async"):
+        yield Patch(f"crewai:Agent.{name}", enclosing(_run_of_agent))
+    yield Patch(f"{LITE_AGENT}.kickoff", enclosing(_run_of_agent), is_optional=True)
+    for name in ("kickoff", "akickoff"):
+        yield Patch(f"crewai:Crew.{name}", enclosing(_run_of_crew))
+    for name in ("kickoff_async", "resume_async"):
+        yield Patch(f"crewai:Flow.{name}", enclosing(_run_of_flow))
+    yield Patch(
+        "crewai.agents.agent_builder.base_agent:BaseAgent.copy",
+        _keeping_memory,
+        loss="a copy of an agent may get CrewAI's default memory",
+    )
+
+
+_RUN_PATCHES: Final = Patches("crewai", _patches())

@@ -8,7 +8,8 @@ from datetime import UTC, datetime
 from itertools import islice
 from typing import Any, Final, Self
 
-from mnemesh.adapters.common import Visibility, acting, requires
+from mnemesh.adapters.acting import acting
+from mnemesh.adapters.common import Visibility, requires
 from mnemesh.adapters.outages import OutageGuard
 from mnemesh.client import BlockingClient, Hit, MemoryRecord
 
@@ -40,7 +41,7 @@ class Backend:
         return self
 
     def list_records(self, scope_prefix: str | None, limit: int, offset: int) -> list[Record]:
-        return [*islice(self._records(scope_prefix), offset, offset + limit)]
+        return self._records(scope_prefix, offset, offset + limit)
 
     def list_categories(self, scope_prefix: str | None) -> dict[str, int]:
         return Counter(name for each in self._records(scope_prefix) for name in each.categories)
@@ -49,7 +50,7 @@ class Backend:
         return [*self.get_scope_info(parent).child_scopes]
 
     def get_scope_info(self, scope: str) -> ScopeInfo:
-        records = [*self._records(scope)]
+        records = self._records(scope)
         child_key = f"{SCOPE_KEY}{len(ancestors(scope)) + 1}"
         paths = [ancestors(each.scope) for each in records]
         return ScopeInfo(
@@ -70,34 +71,36 @@ class Backend:
         metadata_filter: dict[str, Any] | None = None,
     ) -> int:
         """Forget the matching memories that this adapter has stored for the agent."""
-        client = acting(self.client)
         of_notes = filters_of(scope_prefix, categories, metadata_filter)
         of_turns = filters_of(scope_prefix, categories, {**(metadata_filter or {}), **TURN_MARK})
         count = 0
-        for filters in [*({**each, "source_type": SOURCE_TYPE} for each in of_notes), *of_turns]:
-            if older_than is not None:
-                filters["until"] = older_than.replace(tzinfo=older_than.tzinfo or UTC)
-            if record_ids is None:
-                matches: Any = client.api.forget(filters=filters)
-                count += matches.count
-            elif ids := [each.id for each in self._listed(filters) if each.id in record_ids]:
-                count += len(client.forget(ids).forgotten_ids)
+        searches = [*({**each, "source_type": SOURCE_TYPE} for each in of_notes), *of_turns]
+        with acting(self.client, "change") as client:
+            for filters in searches:
+                if older_than is not None:
+                    filters["until"] = older_than.replace(tzinfo=older_than.tzinfo or UTC)
+                if record_ids is None:
+                    matches: Any = client.api.forget(filters=filters)
+                    count += matches.count
+                elif ids := [each.id for each in _listed(client, filters) if each.id in record_ids]:
+                    count += len(client.forget(ids).forgotten_ids)
         return count
 
     def reset(self, scope_prefix: str | None) -> None:
         self.delete(scope_prefix)
 
-    def _records(self, scope: str | None) -> Iterator[Record]:
+    def _records(self, scope: str | None, start: int = 0, stop: int | None = None) -> list[Record]:
         (filters,) = filters_of(scope)
-        return map(record_of, self._listed(filters))
+        with acting(self.client, "read") as client:
+            return [*map(record_of, islice(_listed(client, filters), start, stop))]
 
-    def _listed(self, filters: Mapping[str, Any]) -> Iterator[MemoryRecord]:
-        client = acting(self.client)
-        page = client.list(filters, limit=PAGE_RECORDS)
+
+def _listed(client: BlockingClient, filters: Mapping[str, Any]) -> Iterator[MemoryRecord]:
+    page = client.list(filters, limit=PAGE_RECORDS)
+    yield from page.memories
+    while page.cursor is not None:
+        page = client.list(filters, limit=PAGE_RECORDS, cursor=page.cursor)
         yield from page.memories
-        while page.cursor is not None:
-            page = client.list(filters, limit=PAGE_RECORDS, cursor=page.cursor)
-            yield from page.memories
 
 
 def ancestors(scope: str | None) -> dict[str, str]:

@@ -1,30 +1,32 @@
 """Tells CrewAI's memory which step of a run is calling it.
 
 CrewAI makes the same calls to fill a prompt as to search, and hands over a finished run as one text
-with reasoning, system prompts and tools' outputs. It also hides the errors of those calls. The
-methods that make them are therefore wrapped. They are private, so the tests with CrewAI's newest
-release show whether they still exist.
+with reasoning, system prompts and tools' outputs. It also hides the errors of those calls. Its
+hooks do not enclose them, and the handlers of its events run later, in other threads. The private
+methods that make the calls are therefore wrapped.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
-from mnemesh.adapters.common import requires, spoken_text
-from mnemesh.adapters.runs import enclose, raising_caught_errors
+from mnemesh.adapters.common import spoken_text
+from mnemesh.adapters.patches import Patch, Patches
+from mnemesh.adapters.runs import Step, enclosing, is_inside_run, raising_hidden_errors
 from mnemesh.client.conversations import setting
 
-with requires("crewai"):
-    from crewai import Agent
-    from crewai.agents.agent_builder.base_agent_executor import BaseAgentExecutor
-    from crewai.lite_agent import LiteAgent
-    from crewai.tools.memory_tools import RememberTool
-
-RUN_METHODS: Final = ("execute_task", "aexecute_task", "kickoff", "kickoff_async")
+LITE_AGENT: Final = "crewai.lite_agent:LiteAgent"
+"""CrewAI has deprecated this class, so its absence is no cause for a warning."""
+NO_CONTEXT: Final = "a prompt gets hits in place of a context, and CrewAI hides their errors"
+NOT_STORED: Final = "such runs are not stored, since their text may have reasoning in it"
+CLAIMS_TO_SAVE: Final = "a model is not told if an outage keeps its memory tool from saving"
+TRANSCRIPT: Final = re.compile(r"(Task|Input): (?>.*?\nAgent: ).*?\nResult: ", re.DOTALL)
+"""The beginning of the text that CrewAI makes of a finished run."""
 
 
 @dataclass
@@ -57,9 +59,18 @@ class SavingByTool:
     """A model calls the tool that stores texts."""
 
 
-STEP: Final[ContextVar[Prompting | Saving | SavingByTool | None]] = ContextVar(
-    "mnemesh_crewai_step", default=None
-)
+MemoryStep: TypeAlias = Prompting | Saving | SavingByTool | None
+STEP: Final[ContextVar[MemoryStep]] = ContextVar("mnemesh_crewai_step", default=None)
+
+
+def is_unannounced_run(text: str) -> bool:
+    """Whether a text that arrives outside of `Saving` is a finished run and not the program's own.
+
+    That takes two of three signs, because a new version of CrewAI may remove any one of them.
+    """
+    has_lost_wrapper = any(each.is_missing for each in _SAVES)
+    signs = [has_lost_wrapper, is_inside_run(), TRANSCRIPT.match(text) is not None]
+    return sum(signs) >= 2
 
 
 def _request_of(messages: str | Sequence[Mapping[str, Any]]) -> str:
@@ -85,52 +96,76 @@ def _text_of(content: object) -> str:
     return "\n\n".join(str(each.get("text") or "") for each in parts)
 
 
-@contextmanager
-def _prompting(request: str, memory: object) -> Iterator[None]:
-    scopes = len(getattr(memory, "scopes", ())) or 1
-    with raising_caught_errors(), setting(STEP, Prompting(request, scopes)):
-        yield
+def _prompting(request: str, memory: object) -> Prompting:
+    return Prompting(request, scopes=len(getattr(memory, "scopes", ())) or 1)
 
 
-def _prompting_task(agent: Agent, task: Any, *_: Any, **__: Any) -> AbstractContextManager[None]:
+def _prompting_task(agent: Any, /, task: Any, *_: Any, **__: Any) -> Prompting:
     return _prompting(task.description, agent.memory or getattr(agent.crew, "_memory", None))
 
 
-def _prompting_chat(
-    agent: Agent, messages: Any, *_: Any, **__: Any
-) -> AbstractContextManager[None]:
+def _prompting_chat(agent: Any, /, messages: Any, *_: Any, **__: Any) -> Prompting:
     return _prompting(_request_of(messages), agent.memory)
 
 
-def _prompting_lite_chat(agent: LiteAgent) -> AbstractContextManager[None]:
+def _prompting_lite_chat(agent: Any, /, *_: Any, **__: Any) -> Prompting:
     return _prompting(_request_of(agent._messages), agent._memory)
 
 
-def _saving_task(executor: BaseAgentExecutor, output: Any) -> AbstractContextManager[None]:
+def _saving_task(executor: Any, /, output: Any, *_: Any, **__: Any) -> Saving | None:
     if executor.task is None or executor.agent is None:  # a chat, which the agent stores
-        return setting(STEP, None)
+        return None
     result = output.output
     if not isinstance(result, str):  # a structured output
         result = result.model_dump_json() if hasattr(result, "model_dump_json") else str(result)
-    task = Saving(executor.task.description, result, executor.agent.role, is_chat=False)
-    return setting(STEP, task)
+    return Saving(executor.task.description, result, executor.agent.role, is_chat=False)
 
 
-def _saving_chat(agent: Agent, messages: Any, output_text: str) -> AbstractContextManager[None]:
-    return setting(STEP, Saving(_request_of(messages), output_text, agent.role, is_chat=True))
+def _saving_chat(agent: Any, /, messages: Any, output_text: str, *_: Any, **__: Any) -> Saving:
+    return Saving(_request_of(messages), output_text, agent.role, is_chat=True)
 
 
-def _saving_lite_chat(agent: LiteAgent, output_text: str) -> AbstractContextManager[None]:
+def _saving_lite_chat(agent: Any, /, output_text: str, *_: Any, **__: Any) -> Saving:
     return _saving_chat(agent, agent._messages, output_text)
 
 
-enclose(Agent, ["_retrieve_memory_context"], _prompting_task)
-enclose(Agent, ["_prepare_kickoff"], _prompting_chat)
-enclose(LiteAgent, ["_inject_memory_context"], _prompting_lite_chat)
-enclose(BaseAgentExecutor, ["_save_to_memory"], _saving_task)
-enclose(Agent, ["_save_kickoff_to_memory"], _saving_chat)
-enclose(LiteAgent, ["_save_to_memory"], _saving_lite_chat)
-enclose(RememberTool, ["_run"], lambda *_, **__: setting(STEP, SavingByTool()))
-# An error of a save is raised only after the run, or CrewAI would do the whole task again.
-for _kind in (Agent, LiteAgent):
-    enclose(_kind, RUN_METHODS, lambda *_, **__: raising_caught_errors())
+@contextmanager
+def _inside(step: MemoryStep) -> Iterator[None]:
+    # An error of a save is raised only after the run, or CrewAI would do the whole task again.
+    raising = raising_hidden_errors() if isinstance(step, Prompting) else nullcontext
+    with raising(), setting(STEP, step):
+        yield
+
+
+def _patch(target: str, find_step: Callable[..., MemoryStep], loss: str) -> Patch:
+    def step_of(*args: Any, **kwargs: Any) -> Step:
+        try:
+            step = find_step(*args, **kwargs)
+        except (AttributeError, TypeError) as error:  # a private name or an argument has changed
+            STEP_PATCHES.warn(f"has changed {target} ({error})", loss)
+            step = None
+        return lambda: _inside(step)
+
+    return Patch(target, enclosing(step_of), loss, is_optional=target.startswith(LITE_AGENT))
+
+
+_EXECUTOR: Final = "crewai.agents.agent_builder.base_agent_executor:BaseAgentExecutor"
+_SAVES: Final = (
+    _patch(f"{_EXECUTOR}._save_to_memory", _saving_task, NOT_STORED),
+    _patch("crewai:Agent._save_kickoff_to_memory", _saving_chat, NOT_STORED),
+    _patch(f"{LITE_AGENT}._save_to_memory", _saving_lite_chat, NOT_STORED),
+)
+STEP_PATCHES: Final[Patches] = Patches(
+    "crewai",
+    [
+        *_SAVES,
+        _patch("crewai:Agent._retrieve_memory_context", _prompting_task, NO_CONTEXT),
+        _patch("crewai:Agent._prepare_kickoff", _prompting_chat, NO_CONTEXT),
+        _patch(f"{LITE_AGENT}._inject_memory_context", _prompting_lite_chat, NO_CONTEXT),
+        _patch(
+            "crewai.tools.memory_tools:RememberTool._run",
+            lambda *_, **__: SavingByTool(),
+            CLAIMS_TO_SAVE,
+        ),
+    ],
+)

@@ -14,17 +14,17 @@ therefore wrapped, so that the first can get a context.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from contextvars import ContextVar
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar, copy_context
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
 
+from mnemesh.adapters.acting import acting
 from mnemesh.adapters.common import (
     CONTEXT_TOKENS,
     Visibility,
-    acting,
     awaitable,
     query_of,
     requires,
@@ -32,18 +32,25 @@ from mnemesh.adapters.common import (
     turn_of,
 )
 from mnemesh.adapters.outages import OutageGuard
-from mnemesh.adapters.runs import enclose, noting_errors, pass_on_user, raising_caught_errors
+from mnemesh.adapters.patches import Patch, Patches
+from mnemesh.adapters.runs import (
+    Step,
+    enclosing,
+    noting_errors,
+    passing_on,
+    raising_hidden_errors,
+    streaming,
+)
 from mnemesh.client import BlockingClient, Client, Hit, Refused
-from mnemesh.client.conversations import setting
+from mnemesh.client.conversations import Use, setting
 
 with requires("google-adk"):
+    from google.adk import __version__ as adk_version
     from google.adk.events import Event
     from google.adk.memory.base_memory_service import BaseMemoryService, SearchMemoryResponse
     from google.adk.memory.memory_entry import MemoryEntry
-    from google.adk.runners import Runner
     from google.adk.sessions import Session
     from google.adk.tools import ToolContext
-    from google.adk.tools.preload_memory_tool import PreloadMemoryTool
     from google.genai.types import Content, Part
 
 MAX_REQUEST_BYTES: Final = 800_000
@@ -80,12 +87,14 @@ class MnemeshMemoryService(BaseMemoryService):
         self._limit = limit
         self._max_tokens = max_tokens
         self._guard = OutageGuard(client, strict=strict)
+        _PATCHES.apply(has_users=True)
 
     async def add_session_to_memory(self, session: Session) -> None:
         """Store the turns of a session that the node does not have yet."""
         has_rewind = any(each.actions.rewind_before_invocation_id for each in session.events)
         key = _key_of(session.app_name, session.id)
-        await self._add(session.user_id, key, session.events, None, as_history=has_rewind)
+        with self._acting("store", session.user_id) as client:
+            await self._add(client, key, session.events, None, as_history=has_rewind)
 
     async def add_events_to_memory(
         self,
@@ -101,18 +110,18 @@ class MnemeshMemoryService(BaseMemoryService):
         Raises Refused with the code `scope_erased` if all of it precedes an erasure of the user.
         """
         key = _key_of(app_name, session_id)
-        await self._add(user_id, key, events, custom_metadata, as_history=False)
+        with self._acting("store", user_id) as client:
+            await self._add(client, key, events, custom_metadata, as_history=False)
 
     async def _add(
         self,
-        user_id: str,
+        client: Client,
         key: str,
         events: Sequence[Event],
         metadata: Mapping[str, object] | None,
         *,
         as_history: bool,
     ) -> None:
-        client = self._client_of(user_id)
         turns = [_turn(event) for event in _without_rewound(events) if not event.partial]
         batches = [*_batches([each for each in turns if each["content"].strip()])]
         append = partial(
@@ -147,16 +156,18 @@ class MnemeshMemoryService(BaseMemoryService):
         custom_metadata: Mapping[str, object] | None = None,
     ) -> None:
         """Store the texts of some entries as notes."""
-        for number, entry in enumerate(memories, 1):
-            remember = partial(
-                self._client_of(user_id).remember,
-                _text(entry.content),
-                who=entry.author,
-                created_at=_moment(entry.timestamp),
-                metadata={**(custom_metadata or {}), **entry.custom_metadata},
-                visibility=self._visibility,
-            )
-            await self._guard.acall(remember, f"entry {number} of {len(memories)} was not stored")
+        with self._acting("store", user_id) as client:
+            for number, entry in enumerate(memories, 1):
+                remember = partial(
+                    client.remember,
+                    _text(entry.content),
+                    who=entry.author,
+                    created_at=_moment(entry.timestamp),
+                    metadata={**(custom_metadata or {}), **entry.custom_metadata},
+                    visibility=self._visibility,
+                )
+                loss = f"entry {number} of {len(memories)} was not stored"
+                await self._guard.acall(remember, loss)
 
     async def search_memory(
         self, *, app_name: str, user_id: str, query: str
@@ -169,16 +180,17 @@ class MnemeshMemoryService(BaseMemoryService):
         if not text:
             return SearchMemoryResponse()
         if (preloading := _PRELOADING.get()) is not None:
-            with noting_errors():
-                return await self._context(user_id, text, preloading)
-        recall = partial(self._client_of(user_id).recall, text, limit=self._limit)
-        answer = await self._guard.acall(recall, "no memories were recalled for a search")
+            with noting_errors(), self._acting("read", user_id) as client:
+                return await self._context(client, text, preloading)
+        with self._acting("read", user_id) as client:
+            recall = partial(client.recall, text, limit=self._limit)
+            answer = await self._guard.acall(recall, "no memories were recalled for a search")
         return SearchMemoryResponse(memories=[*map(_entry, answer.hits)] if answer else [])
 
-    async def _context(self, user_id: str, query: str, run: ToolContext) -> SearchMemoryResponse:
+    async def _context(self, client: Client, query: str, run: ToolContext) -> SearchMemoryResponse:
         key = _key_of(run.session.app_name, run.session.id)
         context = partial(
-            self._client_of(user_id).context,
+            client.context,
             query,
             self._max_tokens,
             session=key,
@@ -195,10 +207,11 @@ class MnemeshMemoryService(BaseMemoryService):
     ) -> None:
         """Forget a memory on every node, by the id that a search has returned."""
         if memory_id:
-            await self._client_of(user_id).api.forget(id=memory_id)
+            with self._acting("change", user_id) as client:
+                await client.api.forget(id=memory_id)
 
-    def _client_of(self, user_id: str) -> Client:
-        return acting(self._client, None if user_id == self._team_user else user_id)
+    def _acting(self, use: Use, user_id: str) -> AbstractContextManager[Client]:
+        return acting(self._client, use, None if user_id == self._team_user else user_id)
 
 
 def _key_of(app_name: str, session_id: str | None) -> str:
@@ -208,15 +221,23 @@ def _key_of(app_name: str, session_id: str | None) -> str:
 def _has_whole_history(run: ToolContext) -> bool:
     """Whether the prompt has the session's earlier turns anyway."""
     events = run.session.events
-    invocation = run.get_invocation_context()
-    if getattr(invocation.agent, "include_contents", None) != "default":
+    if getattr(_agent_of(run), "include_contents", None) != "default":
         return False
-    if getattr(invocation.run_config, "get_session_config", None) is not None:
+    if getattr(run.run_config, "get_session_config", None) is not None:
         return False  # which loads only the latest events
     if any(each.actions.compaction for each in events):
         return False
     # Without earlier events, stored turns are those of a session that a restart has lost.
     return any(each.invocation_id != run.invocation_id for each in events)
+
+
+def _agent_of(run: ToolContext) -> object:
+    if hasattr(run, "get_invocation_context"):
+        return run.get_invocation_context().agent
+    if hasattr(run, "_invocation_context"):  # version 1 has only this name
+        return run._invocation_context.agent
+    _PATCHES.warn("does not tell which agent is running", "a prompt may have some turns twice")
+    return None
 
 
 def _without_rewound(events: Sequence[Event]) -> list[Event]:
@@ -285,20 +306,46 @@ def _entry(hit: Hit) -> MemoryEntry:
     )
 
 
-def _user_of_run(runner: Runner, arguments: Mapping[str, Any]) -> str | None:
+def _run_of(runner: Any, /, *, user_id: str | None = None, session: Any = None, **_: Any) -> Step:
     service = runner.memory_service
     if not isinstance(service, MnemeshMemoryService):
-        return None
-    session = arguments.get("session")  # which `run_live` takes in place of the ids
-    user_id: str | None = arguments.get("user_id") if session is None else session.user_id
-    return service._client.user_id if user_id == service._team_user else user_id
+        return passing_on(None)
+    if session is not None:  # which `run_live` takes in place of the ids
+        user_id = session.user_id
+    return passing_on(service._client.user_id if user_id == service._team_user else user_id)
 
 
-@contextmanager
-def _preloading(tool: PreloadMemoryTool, *, tool_context: ToolContext, **_: Any) -> Iterator[None]:
-    with raising_caught_errors(), setting(_PRELOADING, tool_context):
-        yield
+def _preloading(tool: object, /, *, tool_context: ToolContext, **_: Any) -> Step:
+    @contextmanager
+    def step() -> Iterator[None]:
+        with raising_hidden_errors()(), setting(_PRELOADING, tool_context):
+            yield
+
+    return step
 
 
-enclose(PreloadMemoryTool, ["process_llm_request"], _preloading)
-pass_on_user(Runner, ("run_async", "run_live"), _user_of_run)  # which the other ways to run call
+def _in_callers_context(create_thread: Callable[..., Any], _: None, args: Any, kwargs: Any) -> Any:
+    thread = create_thread(*args, **kwargs)
+    thread.run = partial(copy_context().run, thread.run)
+    return thread
+
+
+def _patches() -> Iterator[Patch]:
+    yield Patch(
+        "google.adk.tools.preload_memory_tool:PreloadMemoryTool.process_llm_request",
+        enclosing(_preloading),
+        loss="a prompt gets hits in place of a context, and ADK hides the errors of that search",
+    )
+    for name in ("run_async", "run_live"):  # which the other ways to run call
+        yield Patch(f"google.adk.runners:Runner.{name}", streaming(_run_of))
+    if [*map(int, adk_version.split(".")[:2])] < [2, 10]:
+        # There, the thread of the blocking `run` loses the user, and keeps errors to itself.
+        yield Patch("google.adk.runners:create_thread", _in_callers_context)
+        yield Patch(
+            "google.adk.runners:Runner.run",
+            streaming(lambda *_, **__: raising_hidden_errors()),
+            loss="a blocking run may end without raising UserRequired",
+        )
+
+
+_PATCHES: Final = Patches("google-adk", _patches())

@@ -12,7 +12,8 @@ import asyncio
 from functools import partial
 from typing import Any
 
-from mnemesh.adapters.common import acting, requires
+from mnemesh.adapters.acting import acting
+from mnemesh.adapters.common import requires
 from mnemesh.adapters.outages import OutageGuard
 from mnemesh.client import BlockingClient, RecallFilters
 
@@ -59,10 +60,10 @@ class MnemeshRetriever(BaseRetriever):
     ) -> list[Document]:
         client = self.client if self.user_id is None else self.client.for_user(self.user_id)
         limit = self.k if k is None else k
-        answer = OutageGuard(client, strict=self.strict).call(
-            partial(acting(client, user_id).recall, query, limit=limit, filters=self.filters),
-            "no documents were recalled",
-        )
+        with acting(client, "read", user_id) as client:
+            recall = partial(client.recall, query, limit=limit, filters=self.filters)
+            guard = OutageGuard(client, strict=self.strict)
+            answer = guard.call(recall, "no documents were recalled")
         if answer is None:
             return []
         return [

@@ -14,15 +14,17 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from importlib.util import find_spec
 from types import TracebackType
-from typing import Any, Final, Self, TypeAlias
+from typing import Any, Final, NamedTuple, Self, TypeAlias
 
-from mnemesh.adapters.common import acting, requires
+from mnemesh.adapters.acting import settled, user_for
+from mnemesh.adapters.common import destination_of, requires
 from mnemesh.adapters.joined_calls import JoinedCalls
-from mnemesh.adapters.runs import pass_on_user
+from mnemesh.adapters.patches import Patch, Patches
+from mnemesh.adapters.runs import Step, passing_on, streaming
 from mnemesh.adapters.store_clients import RunAll, clients_for
 from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, item_draft
 from mnemesh.client.address import Addresses
-from mnemesh.client.conversations import BLOCK, default_user
+from mnemesh.client.conversations import Use
 from mnemesh.client.wire.values import DEFAULT_ITEM_VISIBILITY, Default
 
 with requires("langgraph"):
@@ -42,6 +44,14 @@ with requires("langgraph"):
 
 Place: TypeAlias = tuple[tuple[str, ...], str]  # namespace and key
 MINUTE: Final = 60.0  # seconds; LangGraph gives TTLs in minutes
+
+
+class _Call(NamedTuple):
+    """What the calls have in common that may share requests. A user of None is nobody."""
+
+    kinds: frozenset[type]
+    reader: str | None
+    writer: str | None
 
 
 class MnemeshStore(BaseStore):
@@ -77,25 +87,35 @@ class MnemeshStore(BaseStore):
         self._fields = fields
         self._visibility = visibility
         self._user_id = user_id
-        self._user_of_client = (
-            address.user_id if isinstance(address, BlockingClient | Client) else None
-        )
+        self._requires_user = bool(connection.get("require_user"))
+        if isinstance(address, BlockingClient | Client):
+            self._user_id = address.user_id if user_id is None else user_id
+            self._requires_user = destination_of(address).require_user
         self._shared = shared
         self._clients = clients_for(address, connection)
         self._joined = JoinedCalls(self._arun)
+        _PATCHES.apply(has_users=self._user_id is not None)
 
     def batch(self, ops: Iterable[Op]) -> list[Result]:
         """The result of each operation; reads see the state before the writes of the batch."""
-        return self._clients.run(partial(self._run, [*ops]))
+        given = [*ops]
+        return self._clients.run(partial(self._run, self._call_of(given), given))
 
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
         """`batch` for asyncio. A user's concurrent calls of the same kind share requests."""
         given = [*ops]
-        kinds = frozenset(map(type, given))
-        return [*await self._joined.submit(given, (kinds, BLOCK.get(), default_user()))]
+        return [*await self._joined.submit(given, self._call_of(given))]
 
-    async def _arun(self, ops: Sequence[Op]) -> list[Result]:
-        return await self._clients.arun(partial(self._run, ops))
+    async def _arun(self, call: _Call, ops: Sequence[Op]) -> list[Result]:
+        return await self._clients.arun(partial(self._run, call, ops))
+
+    def _call_of(self, ops: Sequence[Op]) -> _Call:
+        users = {
+            use: user_for(use, self._user_id, is_required=self._requires_user)
+            for use in {*map(_use_of, ops)}
+        }
+        writer = users.get("store") or users.get("change")
+        return _Call(frozenset(map(type, ops)), users.get("read"), writer)
 
     def close(self) -> None:
         """Close the connection of the blocking calls. Idempotent; the next call opens another."""
@@ -127,12 +147,19 @@ class MnemeshStore(BaseStore):
     ) -> None:
         await self.aclose()
 
-    async def _run(self, ops: Sequence[Op], client: Client, run_all: RunAll) -> list[Result]:
-        """Run all reads, and then all writes."""
-        client = acting(client, self._user_id)
-        shared = self._shared
+    async def _run(
+        self, call: _Call, ops: Sequence[Op], client: Client, run_all: RunAll
+    ) -> list[Result]:
         for op in ops:
             validate_op_namespace(op)
+        with settled(client, call.reader) as reader:
+            results = await self._read(ops, reader, run_all)
+        with settled(client, call.writer) as writer:
+            await self._write(ops, writer, run_all)
+        return results
+
+    async def _read(self, ops: Sequence[Op], client: Client, run_all: RunAll) -> list[Result]:
+        shared = self._shared
         results: list[Result] = [None] * len(ops)
         reads: list[Callable[[], Any]] = []
         gets = {at: op for at, op in enumerate(ops) if isinstance(op, GetOp)}
@@ -151,7 +178,11 @@ class MnemeshStore(BaseStore):
         await run_all(reads)
         for at, op in asked.items():
             results[at] = results[first[repr(op)]]
-        # The last write to a key wins.
+        return results
+
+    async def _write(self, ops: Sequence[Op], client: Client, run_all: RunAll) -> None:
+        """The last write to a key wins."""
+        shared = self._shared
         puts = {_place(op): op for op in ops if isinstance(op, PutOp)}
         writes: list[Callable[[], Any]] = []
         if gone := [place for place, op in puts.items() if op.value is None]:
@@ -162,7 +193,6 @@ class MnemeshStore(BaseStore):
                 partial(client.put_items, drafts, visibility=self._visibility, shared=shared)
             )
         await run_all(writes)
-        return results
 
     def _draft(self, op: PutOp, value: Mapping[str, Any]) -> Any:
         index = self._fields if op.index is None else (op.index or ())
@@ -212,6 +242,12 @@ async def _list_namespaces(
     results[at] = [*found]
 
 
+def _use_of(op: Op) -> Use:
+    if not isinstance(op, PutOp):
+        return "read"
+    return "change" if op.value is None else "store"
+
+
 def _place(op: GetOp | PutOp) -> Place:
     return tuple(op.namespace), op.key
 
@@ -226,12 +262,15 @@ def _fields(item: ItemRecord) -> dict[str, Any]:
     }
 
 
-def _user_of_graph(graph: Any, arguments: Mapping[str, Any]) -> str | None:
-    store = graph.store
-    return (store._user_id or store._user_of_client) if isinstance(store, MnemeshStore) else None
+def _run_of_graph(graph: Any, /, *_: Any, **__: Any) -> Step:
+    return passing_on(graph.store._user_id if isinstance(graph.store, MnemeshStore) else None)
 
 
-if find_spec("langgraph.pregel"):  # a store alone needs only `langgraph-checkpoint`
-    from langgraph.pregel import Pregel
-
-    pass_on_user(Pregel, ("stream", "astream"), _user_of_graph)  # which `invoke` calls too
+_PATCHES: Final = Patches(
+    "langgraph",
+    [
+        Patch(f"langgraph.pregel:Pregel.{name}", streaming(_run_of_graph))
+        for name in ("stream", "astream")  # which `invoke` calls too
+        if find_spec("langgraph.pregel")  # a store alone needs only `langgraph-checkpoint`
+    ],
+)

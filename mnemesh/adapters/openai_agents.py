@@ -21,25 +21,26 @@ from __future__ import annotations
 import json
 import uuid
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from hashlib import sha256
 from importlib.metadata import distributions
 from itertools import dropwhile
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from mnemesh.adapters.acting import acting
 from mnemesh.adapters.common import (
     Visibility,
-    acting,
     awaitable,
     key_for_turns,
-    requires,
     session_key,
     spoken_text,
 )
-from mnemesh.adapters.runs import pass_on_user
+from mnemesh.adapters.patches import Patch, Patches
+from mnemesh.adapters.runs import Step, async_events, enclosing, raising_hidden_errors
 from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, Refused, item_draft
 from mnemesh.client.arguments import lifetime_seconds
+from mnemesh.client.conversations import default_user
 
 ROOT: Final = "openai-sessions"
 PARTS_ROOT: Final = "openai-session-parts"
@@ -83,7 +84,7 @@ class MnemeshSession:
             raise InvalidArgument("visibility needs recall=True: other entries are always private")
         self.session_id = session_id
         self.session_settings = session_settings
-        self._given_client = awaitable(client if user_id is None else client.for_user(user_id))
+        self._client = awaitable(client if user_id is None else client.for_user(user_id))
         self._recall = recall
         self._visibility = visibility
         self._ttl_s = ttl_s
@@ -93,10 +94,7 @@ class MnemeshSession:
         self._namespace = (ROOT, label)
         self._parts = (PARTS_ROOT, label)
         self._replaced = (PARTS_ROOT, label, "replaced")
-
-    @property
-    def _client(self) -> Client:
-        return acting(self._given_client)
+        _PATCHES.apply(has_users=self._client.user_id is not None)
 
     async def get_items(self, limit: int | None = None) -> list[Any]:
         """The last `limit` entries, or all, oldest first."""
@@ -104,43 +102,49 @@ class MnemeshSession:
             limit = getattr(self.session_settings, "limit", None)
         if limit is not None and limit <= 0:
             return []
-        await self._refresh()
-        asked = limit
-        while True:  # more than once only if entries were popped
-            heads = await self._heads(asked)
-            listed = [each for head in reversed(heads) for each in self._entries(head)]
-            found = await self._read(listed if asked is None else listed[-asked:])
-            if asked is None or limit is None:
-                return found
-            if len(found) >= limit or (len(heads) < asked and len(listed) <= asked):
-                return found[-limit:]
-            asked *= 2
+        with acting(self._client, "read") as client:
+            await self._refresh(client)
+            asked = limit
+            while True:  # more than once only if entries were popped
+                heads = await self._heads(client, asked)
+                listed = [each for head in reversed(heads) for each in self._entries(head)]
+                found = await self._read(client, listed if asked is None else listed[-asked:])
+                if asked is None or limit is None:
+                    return found
+                if len(found) >= limit or (len(heads) < asked and len(listed) <= asked):
+                    return found[-limit:]
+                asked *= 2
 
     async def add_items(self, items: list[Any]) -> None:
         """Add entries at the end, all or none."""
         if not items:
             return
-        write = uuid.uuid4().hex
-        head: dict[str, Any] = {"parts": await self._put_parts(write, items)}
-        if self._recall:
-            key = key_for_turns(self.session_id)
-            head["turns"] = [await self._store_turn(entry, key) for entry in items]
-            if key != session_key(self.session_id):
-                head["conversation"] = key
-        await self._put_head(write, head)
+        with acting(self._client, "store") as client:
+            write = uuid.uuid4().hex
+            head: dict[str, Any] = {"parts": await self._put_parts(client, write, items)}
+            if self._recall:
+                key = key_for_turns(self.session_id)
+                head["turns"] = [await self._store_turn(client, entry, key) for entry in items]
+                if key != session_key(self.session_id):
+                    head["conversation"] = key
+            await self._put_head(client, write, head)
 
     async def replace_items(self, items: list[Any]) -> None:
         """Replace all entries at once, as a compaction does. No turn is forgotten or stored."""
-        old_heads = await self._heads(None)
-        old_entries = [each for head in reversed(old_heads) for each in self._entries(head)]
-        write = uuid.uuid4().hex
-        head: dict[str, Any] = {"parts": await self._put_parts(write, items), "replaces": True}
-        if any("turns" in each.value for each in old_heads):
-            head["turns"] = await self._turns_of_kept(items, old_entries)
-        if turn_ids := self._turns_in_conversations(old_heads):
-            await self._client.put_items([self._draft((self._replaced, write), {"ids": turn_ids})])
-        await self._put_head(write, head)
-        await self._delete_writes_before(write)
+        with acting(self._client, "store") as client:
+            old_heads = await self._heads(client, None)
+            old_entries = [each for head in reversed(old_heads) for each in self._entries(head)]
+            write = uuid.uuid4().hex
+            head: dict[str, Any] = {
+                "parts": await self._put_parts(client, write, items),
+                "replaces": True,
+            }
+            if any("turns" in each.value for each in old_heads):
+                head["turns"] = await self._turns_of_kept(client, items, old_entries)
+            if turn_ids := self._turns_in_conversations(old_heads):
+                await client.put_items([self._draft((self._replaced, write), {"ids": turn_ids})])
+            await self._put_head(client, write, head)
+            await self._delete_writes_before(client, write)
 
     async def _atomic_replace_items(self, items: list[Any]) -> bool:
         """The SDK's compaction calls this, if it exists, in place of `clear_session`."""
@@ -149,73 +153,76 @@ class MnemeshSession:
 
     async def pop_item(self) -> Any:
         """Remove and return the last entry; None without one."""
-        await self._refresh()
-        while heads := await self._heads(1):
-            for entry in reversed(self._entries(heads[0])):
-                found = await self._read([entry])
-                if found:  # first, so that a refusal leaves the entry in place
-                    await self._forget_turns(entry)
-                first, *others = entry.places
-                # Of concurrent callers, the one that deletes the first part gets the entry.
-                if found and await self._client.delete_items([first]):
-                    await self._client.delete_items(others)
-                    return found[0]
-            if "replaces" in heads[0].value:  # that call may have failed before its end
-                await self._delete_writes_before(heads[0].key)
-            await self._client.delete_items([(self._namespace, heads[0].key)])
+        # It gives out what the user has said, so it counts as a read.
+        with acting(self._client, "read") as client:
+            await self._refresh(client)
+            while heads := await self._heads(client, 1):
+                for entry in reversed(self._entries(heads[0])):
+                    found = await self._read(client, [entry])
+                    if found:  # first, so that a refusal leaves the entry in place
+                        await self._forget_turns(client, entry)
+                    first, *others = entry.places
+                    # Of concurrent callers, the one that deletes the first part gets the entry.
+                    if found and await client.delete_items([first]):
+                        await client.delete_items(others)
+                        return found[0]
+                if "replaces" in heads[0].value:  # that call may have failed before its end
+                    await self._delete_writes_before(client, heads[0].key)
+                await client.delete_items([(self._namespace, heads[0].key)])
         return None
 
     async def clear_session(self) -> None:
         """Remove all entries."""
-        heads = await self._heads(None)
-        turn_ids = self._turns_in_conversations(heads)
-        for item in await self._client.search_items(self._replaced, limit=None, refresh_ttl=False):
-            turn_ids += item.value["ids"]
-        await self._forget_many(turn_ids)
-        if self._recall or any("turns" in head.value for head in heads):
-            with _unless_gone():
-                await self._client.api.forget_session(session_key(self.session_id))
-        for namespace in (self._namespace, self._parts):
-            await self._clear(namespace)
+        with acting(self._client, "change") as client:
+            heads = await self._heads(client, None)
+            turn_ids = self._turns_in_conversations(heads)
+            for item in await client.search_items(self._replaced, limit=None, refresh_ttl=False):
+                turn_ids += item.value["ids"]
+            await self._forget_many(client, turn_ids)
+            if self._recall or any("turns" in head.value for head in heads):
+                with _unless_gone():
+                    await client.api.forget_session(session_key(self.session_id))
+            for namespace in (self._namespace, self._parts):
+                await self._clear(client, namespace)
 
-    async def _clear(self, namespace: Sequence[str]) -> None:
+    async def _clear(self, client: Client, namespace: Sequence[str]) -> None:
         """Delete a namespace, so that not even the recovery of a retention rule refills it."""
         try:
-            await self._client.api.delete_items([], namespace=[*namespace])
+            await client.api.delete_items([], namespace=[*namespace])
         except Refused as error:
             if error.code != "invalid":  # a node of 0.7 or earlier deletes only by key
                 raise
-            while found := await self._client.search_items(
-                namespace, limit=CLEARED, refresh_ttl=False
-            ):
-                await self._client.delete_items([(item.namespace, item.key) for item in found])
+            while found := await client.search_items(namespace, limit=CLEARED, refresh_ttl=False):
+                await client.delete_items([(item.namespace, item.key) for item in found])
 
-    async def _put_parts(self, write: str, entries: Sequence[Any]) -> list[int]:
+    async def _put_parts(self, client: Client, write: str, entries: Sequence[Any]) -> list[int]:
         """Store the texts of entries; returns the number of parts of each."""
         pieces = [_pieces(entry) for entry in entries]
-        await self._client.put_items(
+        await client.put_items(
             self._draft((self._parts, f"{write}:{entry}:{part}"), {"text": text})
             for entry, texts in enumerate(pieces)
             for part, text in enumerate(texts)
         )
         return [*map(len, pieces)]
 
-    async def _put_head(self, write: str, head: dict[str, Any]) -> None:
-        await self._client.put_items([self._draft((self._namespace, write), head)])
+    async def _put_head(self, client: Client, write: str, head: dict[str, Any]) -> None:
+        await client.put_items([self._draft((self._namespace, write), head)])
         if self._ttl_s is not None:
-            await self._refresh()
+            await self._refresh(client)
 
-    async def _delete_writes_before(self, write: str) -> None:
-        heads = await self._client.search_items(self._namespace, limit=None, refresh_ttl=False)
+    async def _delete_writes_before(self, client: Client, write: str) -> None:
+        heads = await client.search_items(self._namespace, limit=None, refresh_ttl=False)
         earlier = [*dropwhile(lambda head: head.key != write, heads)][1:]
         entries = [entry for head in earlier for entry in self._entries(head)]
-        await self._client.delete_items([place for each in entries for place in each.places])
-        await self._client.delete_items([(self._namespace, head.key) for head in earlier])
+        await client.delete_items([place for each in entries for place in each.places])
+        await client.delete_items([(self._namespace, head.key) for head in earlier])
 
-    async def _turns_of_kept(self, kept: Sequence[Any], old: Sequence[_Entry]) -> list[list[str]]:
+    async def _turns_of_kept(
+        self, client: Client, kept: Sequence[Any], old: Sequence[_Entry]
+    ) -> list[list[str]]:
         """For each of `kept`, the turns of an old entry with the same words, the latest first."""
         turns: dict[tuple[str, str], list[list[str]]] = defaultdict(list)
-        for entry, value in await self._read_each([each for each in old if each.turn_ids]):
+        for entry, value in await self._read_each(client, [each for each in old if each.turn_ids]):
             turns[value["role"], _words(value)].append([*entry.turn_ids])
         found = []
         for value in reversed(kept):
@@ -224,12 +231,12 @@ class MnemeshSession:
             found.append(unclaimed.pop() if unclaimed else [])
         return found[::-1]
 
-    async def _store_turn(self, entry: Any, key: str) -> list[str]:
+    async def _store_turn(self, client: Client, entry: Any, key: str) -> list[str]:
         """Store the words of an entry; returns the id of its turn, if it has one."""
         text = _words(entry)
         if not text.strip():
             return []
-        stored = await self._client.api.append_turns(
+        stored = await client.api.append_turns(
             session=key,
             messages=[{"role": entry["role"], "content": text}],
             only_new=True,
@@ -239,10 +246,10 @@ class MnemeshSession:
         )
         return stored.ids
 
-    async def _forget_turns(self, entry: _Entry) -> None:
+    async def _forget_turns(self, client: Client, entry: _Entry) -> None:
         for turn_id in entry.turn_ids:
             with _unless_gone():
-                await self._client.api.forget(id=turn_id)
+                await client.api.forget(id=turn_id)
 
     def _turns_in_conversations(self, heads: Sequence[ItemRecord]) -> list[str]:
         """They are forgotten by id, since such a key can also have other sessions' turns."""
@@ -254,25 +261,25 @@ class MnemeshSession:
             for turn_id in entry.turn_ids
         ]
 
-    async def _forget_many(self, ids: Sequence[str]) -> None:
+    async def _forget_many(self, client: Client, ids: Sequence[str]) -> None:
         for first in range(0, len(ids), FORGOTTEN):
-            stored = await self._client.get_many(ids[first : first + FORGOTTEN])
+            stored = await client.get_many(ids[first : first + FORGOTTEN])
             if stored.memories:  # the others have expired, or were popped
-                await self._client.forget(stored.memories)
+                await client.forget(stored.memories)
 
     def _draft(self, place: Place, value: dict[str, Any]) -> Any:
         return item_draft(*place, value, index=(), ttl_s=self._ttl_s)
 
-    async def _heads(self, limit: int | None) -> Sequence[ItemRecord]:
+    async def _heads(self, client: Client, limit: int | None) -> Sequence[ItemRecord]:
         """The last writes, newest first."""
-        heads = await self._client.search_items(self._namespace, limit=limit, refresh_ttl=False)
+        heads = await client.search_items(self._namespace, limit=limit, refresh_ttl=False)
         for count, head in enumerate(heads, 1):
             if "replaces" in head.value:
                 return heads[:count]
         return heads
 
-    async def _refresh(self) -> None:
-        await self._client.api.refresh_items([[*self._namespace], [*self._parts]])
+    async def _refresh(self, client: Client) -> None:
+        await client.api.refresh_items([[*self._namespace], [*self._parts]])
 
     def _entries(self, head: ItemRecord) -> list[_Entry]:
         if "entry" in head.value:
@@ -286,13 +293,15 @@ class MnemeshSession:
             for entry, count in enumerate(head.value["parts"])
         ]
 
-    async def _read(self, entries: Sequence[_Entry]) -> list[Any]:
+    async def _read(self, client: Client, entries: Sequence[_Entry]) -> list[Any]:
         """The values of entries, without those that were popped."""
-        return [value for _, value in await self._read_each(entries)]
+        return [value for _, value in await self._read_each(client, entries)]
 
-    async def _read_each(self, entries: Sequence[_Entry]) -> list[tuple[_Entry, Any]]:
+    async def _read_each(
+        self, client: Client, entries: Sequence[_Entry]
+    ) -> list[tuple[_Entry, Any]]:
         places = [place for each in entries if each.text is None for place in each.places]
-        parts = await self._client.get_items(places, refresh_ttl=False)
+        parts = await client.get_items(places, refresh_ttl=False)
         texts = {part.key: part.value["text"] for part in parts}
         return [
             (each, json.loads(each.text or "".join(texts[key] for _, key in each.places)))
@@ -336,15 +345,33 @@ def _pieces(entry: Any) -> list[str]:
     return [text[at : at + PART_CHARACTERS] for at in range(0, len(text), PART_CHARACTERS)]
 
 
-def _user_of_run(runner: object, arguments: Mapping[str, Any]) -> str | None:
-    session = arguments.get("session")
+def _user_of(session: Any) -> str | None:
     while session is not None and not isinstance(session, MnemeshSession):
         session = getattr(session, "underlying_session", None)  # of one that encrypts or compacts
-    return None if session is None else session._given_client.user_id
+    return None if session is None else session._client.user_id
 
 
-if any(distributions(name="openai-agents")):  # many programs have a package `agents` of their own
-    with requires("openai-agents"):
-        from agents.run import AgentRunner
+def _run_of(runner: object, /, *_: Any, session: Any = None, **__: Any) -> Step:
+    return raising_hidden_errors(_user_of(session))  # the model is told of a tool's error
 
-    pass_on_user(AgentRunner, ("run", "run_streamed"), _user_of_run)  # which `Runner` calls
+
+def _streamed(run_streamed: Callable[..., Any], runner: object, args: Any, kwargs: Any) -> Any:
+    """The run goes on in a task, so only its events can bring the program a hidden error."""
+    step = _run_of(runner, **kwargs)
+    with step():
+        result = run_streamed(*args, **kwargs)
+        may_be_refused = default_user() is None
+    if may_be_refused:
+        stream_events = result.stream_events
+        result.stream_events = lambda: async_events(step, stream_events())
+    return result
+
+
+_RUNS: Final = (
+    Patch("agents.run:AgentRunner.run", enclosing(_run_of)),  # which `Runner` calls
+    Patch("agents.run:AgentRunner.run_streamed", _streamed),
+)
+# The session works without the SDK, and many programs have a package `agents` of their own.
+_PATCHES: Final = Patches(
+    "openai-agents", _RUNS if any(distributions(name="openai-agents")) else ()
+)

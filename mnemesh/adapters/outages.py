@@ -8,7 +8,6 @@ calls in the process are then skipped, until a probe finds the node ready again.
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 import os
 import threading
@@ -18,7 +17,7 @@ from concurrent.futures import Future, wait
 from contextlib import closing, suppress
 from typing import Final, TypeVar
 
-from mnemesh.adapters.common import in_thread
+from mnemesh.adapters.common import destination_of, in_thread, warn
 from mnemesh.client import BlockingClient, Client, ClientError, NodeUnavailable
 from mnemesh.client.backoff import RETRY_LIMIT_S
 from mnemesh.client.blocking_socket import dial
@@ -26,8 +25,6 @@ from mnemesh.client.connection import Destination
 from mnemesh.client.conversations import setting
 from mnemesh.client.dialing import is_permanent
 from mnemesh.client.repeatable import TRANSIENT
-
-log = logging.getLogger("mnemesh.adapters")
 
 T = TypeVar("T")
 
@@ -49,10 +46,7 @@ class OutageGuard:
     """
 
     def __init__(self, client: Client | BlockingClient, *, strict: bool) -> None:
-        if isinstance(client, BlockingClient):
-            self._destination = client._destination
-        else:
-            self._destination = client._shared.destination
+        self._destination = destination_of(client)
         self._strict = strict
 
     def call(self, work: Callable[[], T], loss: str) -> T | None:
@@ -107,8 +101,7 @@ class OutageGuard:
     def _report(self, error: ClientError, loss: str) -> None:
         if self._strict:
             raise error
-        text = f"{loss}, because the node is unavailable ({error})"
-        log.warning("mnemesh: %s", ClientError(text))  # a node's log withholds plain texts
+        warn(f"{loss}, because the node is unavailable ({error})")
 
 
 class _NodeState:

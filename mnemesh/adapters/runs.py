@@ -1,137 +1,139 @@
-"""Wraps the methods of a framework, for what its interface to a memory does not pass on.
+"""Wrappers for the methods that run a framework's agents, which carry two things across a run.
 
-One is the user of a run, which the adapters of the agents that it calls inherit. A framework calls
-an adapter before and after a run, but not after an error or a cancellation. An adapter that set the
-user in the first call could therefore leave it set for the next person.
+One is the user of a run, which the adapters of the agents that it calls inherit. A framework's
+hooks come before and after a run, but not after an error or a cancellation. An adapter that set the
+user in the first could therefore leave it set for the next person.
 
-The other is an adapter's error, which CrewAI and ADK catch and do not raise.
+The other is an adapter's error that the framework hides, by logging it or by telling the model.
 """
 
 from __future__ import annotations
 
 import inspect
-from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Generator, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
-from functools import partial, wraps
-from typing import Any, Final, TypeAlias
+from functools import partial
+from typing import Any, Final, TypeAlias, TypeVar
 
+from mnemesh.adapters.patches import Wrapper
+from mnemesh.client import UserRequired
 from mnemesh.client.conversations import running_for, setting
-from mnemesh.client.exceptions import ClientError
 
-UserOfRun: TypeAlias = Callable[[Any, Mapping[str, Any]], str | None]
-"""Finds the user of a run, if it has one, from the method's object and its keyword arguments."""
-Method: TypeAlias = Callable[..., Any]
-Around: TypeAlias = Callable[..., AbstractContextManager[object]]
-"""Gets the object and the arguments of a method, and gives the block in which the method runs."""
+T = TypeVar("T")
 
-_CAUGHT: Final[ContextVar[list[ClientError] | None]] = ContextVar("mnemesh_caught", default=None)
+Step: TypeAlias = Callable[[], AbstractContextManager[object]]
+"""Gives the block around one stretch of a run, such as the wait for the next event of a stream."""
+StepOf: TypeAlias = Callable[..., Step]
+"""Gets the object and the arguments of a method."""
 
-
-def pass_on_user(kind: type, names: Iterable[str], user_of: UserOfRun) -> None:
-    """Let these methods of a framework's class run for their user, if they have one."""
-    _replace(kind, names, partial(_passing_on_user, user_of=user_of))
+_HIDDEN: Final[ContextVar[list[Exception] | None]] = ContextVar("mnemesh_hidden", default=None)
 
 
-def enclose(kind: type, names: Iterable[str], around: Around) -> None:
-    """Let these methods of a framework's class, which are no generators, run within a block."""
-    _replace(kind, names, partial(_enclosed, around=around))
+def passing_on(user_id: str | None) -> Step:
+    """For a run of this user, or of none."""
+    return partial(running_for, user_id)
+
+
+def raising_hidden_errors(user_id: str | None = None) -> Step:
+    """As `passing_on`, for a run that hides errors. A step raises the first that was noted."""
+    hidden: list[Exception] = []
+
+    @contextmanager
+    def step() -> Iterator[None]:
+        # This run may be a tool of another, which would hide the error again.
+        with noting_errors(UserRequired), running_for(user_id), setting(_HIDDEN, hidden):
+            yield
+            if hidden:
+                first = hidden[0]
+                hidden.clear()
+                raise first
+
+    return step
 
 
 @contextmanager
-def raising_caught_errors() -> Iterator[None]:
-    """Encloses a framework's code, and afterwards raises the first error that it has hidden."""
-    caught: list[ClientError] = []
-    with setting(_CAUGHT, caught):
-        yield
-    if caught:
-        raise caught[0]
-
-
-@contextmanager
-def noting_errors() -> Iterator[None]:
-    """Encloses an adapter's work for a caller that hides errors; see `raising_caught_errors`."""
+def noting_errors(kind: type[Exception] = Exception) -> Iterator[None]:
+    """Encloses an adapter's work for a caller that hides errors; see `raising_hidden_errors`."""
     try:
         yield
-    except ClientError as error:
-        if (caught := _CAUGHT.get()) is not None:
-            caught.append(error)
+    except kind as error:
+        if (hidden := _HIDDEN.get()) is not None:
+            hidden.append(error)
         raise
 
 
-def _replace(kind: type, names: Iterable[str], wrap: Callable[[Method], Method]) -> None:
-    """Wrap the methods that this version of the class has.
+def is_inside_run() -> bool:
+    """Whether the caller is inside a step of `raising_hidden_errors`."""
+    return _HIDDEN.get() is not None
 
-    Each stays the same kind of function, since frameworks inspect that.
+
+def enclosing(step_of: StepOf) -> Wrapper:
+    """For a method that returns its result, or a coroutine."""
+
+    def wrapper(method: Callable[..., Any], owner: Any, args: Any, kwargs: Any) -> Any:
+        step = step_of(owner, *args, **kwargs)
+        call = partial(method, *args, **kwargs)
+        if inspect.iscoroutinefunction(method):
+            return awaited(step, call)
+        with step():
+            result = call()
+        return awaited(step, lambda: result) if inspect.iscoroutine(result) else result
+
+    return wrapper
+
+
+def streaming(step_of: StepOf) -> Wrapper:
+    """For a method that returns events to iterate over, with `for` or with `async for`.
+
+    A generator shares the context of whoever iterates over it. The user is therefore set for each
+    step, and not while the consumer handles an event.
     """
-    for name in names:
-        method = inspect.getattr_static(kind, name, None)
-        if isinstance(method, classmethod):
-            setattr(kind, name, classmethod(wraps(method.__func__)(wrap(method.__func__))))
-        elif method is not None:
-            setattr(kind, name, wraps(method)(wrap(method)))
+
+    def wrapper(method: Callable[..., Any], owner: Any, args: Any, kwargs: Any) -> Any:
+        step = step_of(owner, *args, **kwargs)
+        with step():
+            events = method(*args, **kwargs)
+        # A tracer's proxy can have the methods of both kinds, but forwards only those of its own.
+        is_async = isinstance(events, AsyncIterable) and not inspect.isgenerator(events)
+        return async_events(step, events) if is_async else _events(step, events)
+
+    return wrapper
 
 
-def _passing_on_user(method: Method, user_of: UserOfRun) -> Method:
-    innermost = inspect.unwrap(method)  # a tracing library may have wrapped it first
-    if inspect.isasyncgenfunction(innermost):
-        return _of_async_generator(method, user_of)
-    if inspect.isgeneratorfunction(innermost):
-        return _of_generator(method, user_of)
-    return _enclosed(method, lambda owner, /, *_, **kwargs: running_for(user_of(owner, kwargs)))
+async def awaited(step: Step, begin: Callable[[], Awaitable[T]]) -> T:
+    with step():
+        return await begin()
 
 
-def _enclosed(method: Method, around: Around) -> Method:
-    def run(*args: Any, **kwargs: Any) -> Any:
-        with around(*args, **kwargs):
-            return method(*args, **kwargs)
+async def async_events(step: Step, events: AsyncIterable[T]) -> AsyncGenerator[T, None]:
+    try:
+        with step():
+            iterator = aiter(events)  # a tracer's proxy begins its span here
+        while True:
+            with step():
+                try:
+                    event = await anext(iterator)
+                except StopAsyncIteration:
+                    return
+            yield event
+    finally:
+        if hasattr(events, "aclose"):
+            await awaited(step, events.aclose)
 
-    async def arun(*args: Any, **kwargs: Any) -> Any:
-        with around(*args, **kwargs):
-            return await method(*args, **kwargs)
 
-    return arun if inspect.iscoroutinefunction(inspect.unwrap(method)) else run
-
-
-# A generator shares the context of whoever iterates over it. The user is therefore set for each
-# step, and not while the consumer handles an event.
-
-
-def _of_generator(method: Method, user_of: UserOfRun) -> Method:
-    def run(owner: Any, /, *args: Any, **kwargs: Any) -> Generator[Any, None, Any]:
-        user_id = user_of(owner, kwargs)
-        events = method(owner, *args, **kwargs)
-        if user_id is None:
-            return (yield from events)
-        try:
-            while True:
-                with running_for(user_id):
-                    try:
-                        event = next(events)
-                    except StopIteration as end:
-                        return end.value
-                yield event
-        finally:
-            with running_for(user_id):
+def _events(step: Step, events: Any) -> Generator[Any, None, Any]:
+    try:
+        with step():
+            iterator = iter(events)
+        while True:
+            with step():
+                try:
+                    event = next(iterator)
+                except StopIteration as end:
+                    return end.value
+            yield event
+    finally:
+        if hasattr(events, "close"):
+            with step():
                 events.close()
-
-    return run
-
-
-def _of_async_generator(method: Method, user_of: UserOfRun) -> Method:
-    async def run(owner: Any, /, *args: Any, **kwargs: Any) -> AsyncGenerator[Any, None]:
-        user_id = user_of(owner, kwargs)
-        events = method(owner, *args, **kwargs)
-        try:
-            while True:
-                with running_for(user_id):
-                    try:
-                        event = await anext(events)
-                    except StopAsyncIteration:
-                        return
-                yield event
-        finally:
-            with running_for(user_id):
-                await events.aclose()
-
-    return run

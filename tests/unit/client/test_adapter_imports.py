@@ -12,7 +12,7 @@ import pytest
     ("adapter", "module", "package"),
     [
         ("agent_framework", "agent_framework", "agent-framework-core"),
-        ("crewai", "crewai", "crewai"),
+        ("crewai", "crewai.memory.types", "crewai"),
         ("google_adk", "google.adk", "google-adk"),
         ("langchain", "langchain_core.callbacks", "langchain-core"),
         ("langgraph", "langgraph.store.base", "langgraph"),

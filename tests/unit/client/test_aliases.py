@@ -13,7 +13,13 @@ import mnemesh
 
 WITHOUT_EARLIER_NAME = {
     f"mnemesh.adapters.{name}"
-    for name in ("agent_framework", "crewai", "crewai_records", "crewai_steps", "google_adk")
+    for name in (
+        "agent_framework",
+        "agent_framework_runs",
+        "crewai",
+        "crewai_records",
+        "google_adk",
+    )
 }
 """These adapters came after `node.adapters`, and cannot be imported without their frameworks."""
 

@@ -26,7 +26,7 @@ these passes it fails, too.
   langgraph  the tests of LangGraph's stores and of LangChain's retrievers, against the
              adapters; reasons: ops/conformance/store_plugin.py
   openai     the tests of the OpenAI Agents SDK for its sessions, against the adapter
-  adapters [FRAMEWORK ...]
+  adapters [FRAMEWORK ...] [--matrix]
              our own tests in tests/frameworks: each adapter with the newest release of its
              framework and a scripted model, on two nodes; by default with all frameworks
 """
@@ -48,12 +48,19 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("suite", choices=[*SUITES])
     parser.add_argument("words", nargs="*", metavar="KIT or FRAMEWORK")
-    chosen = parser.parse_args(arguments)
+    parser.add_argument(
+        "--matrix",
+        action="store_true",
+        help="also test each framework at its lowest version, and beside OpenInference",
+    )
+    chosen = parser.parse_intermixed_args(arguments)
     run = SUITES[chosen.suite]
     if chosen.suite == "adapters":
-        if not {*chosen.words} <= {*framework_suite.PACKAGES}:
-            parser.error(f"the frameworks are {', '.join(framework_suite.PACKAGES)}")
-        run = partial(run, names=chosen.words)
+        if not {*chosen.words} <= {*framework_suite.FRAMEWORKS}:
+            parser.error(f"the frameworks are {', '.join(framework_suite.FRAMEWORKS)}")
+        run = partial(run, names=chosen.words, matrix=chosen.matrix)
+    elif chosen.matrix:
+        parser.error("only adapters has a matrix")
     elif chosen.suite == "a2a" and len(chosen.words) == 1:
         run = partial(run, kit=Path(chosen.words[0]))
     elif chosen.suite == "a2a" or chosen.words:

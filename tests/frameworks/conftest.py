@@ -22,7 +22,9 @@ from pathlib import Path
 
 import asyncpg
 import pytest
+import tracers
 import yaml
+from drivers import Part
 
 import mnemesh
 from storage.postgres.embedded import find_running
@@ -50,11 +52,13 @@ WAIT_S = 120
 class Team:
     """`researcher` and `colleague` are on one node, and `planner` is on another."""
 
-    def __init__(self, here, there, folder):
+    def __init__(self, here, there, careful, folder):
         self._here = here
+        self._careful = careful
         self._folder = folder
-        suffix = uuid.uuid4().hex[:8]  # the tests share the nodes
-        self.project = launch = here.project(f"launch-{suffix}")
+        self._suffix = suffix = uuid.uuid4().hex[:8]  # the tests share the nodes
+        self._project_name = f"launch-{suffix}"
+        self.project = launch = here.project(self._project_name)
         self._researcher_name = f"researcher-{suffix}"
         self.researcher = launch.agent(self._researcher_name)
         self.colleague = launch.agent(f"colleague-{suffix}")
@@ -62,6 +66,23 @@ class Team:
 
     def async_researcher(self):
         return mnemesh.AsyncClient(self._folder / "here", agent=self._researcher_name)
+
+    def careful(self, name):
+        """`researcher` or `colleague`, from a client with `require_user`."""
+        return self._careful.project(self._project_name).agent(f"{name}-{self._suffix}")
+
+    def in_new_process(self, function, *arguments, first=None):
+        """Call a function of a test's module with the researcher, where no adapter exists yet.
+
+        `first` is called before that module is imported. Returns the standard error.
+        """
+        where = [self._folder / "here", self._researcher_name]
+        called = f"{function.__module__}:{function.__name__}"
+        command = [sys.executable, "-E", Path(__file__).with_name("new_process.py"), *where]
+        command += [first or "", called, *arguments]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=600)
+        assert done.returncode == 0, done.stderr[-6000:]
+        return done.stderr
 
     def erase_researcher(self):
         assert self._here.erase_agent(self._researcher_name).state == "closed"
@@ -198,6 +219,7 @@ class OwnNode:
 
 def pytest_addoption(parser):
     parser.addoption("--framework", help="the driver of test_scenarios.py")
+    parser.addoption("--tracing", choices=["before", "after"], help="when OpenInference starts")
 
 
 def wait_until(condition, what):
@@ -226,7 +248,8 @@ def nodes(folder):
     with mnemesh.open(folder / "here") as here, mnemesh.open(folder / "there") as there:
         here.api.configure_gossip(name="here", listen=f"127.0.0.1:{free_port()}")
         there.api.configure_gossip(name="there")
-        yield here, there
+        with mnemesh.open(folder / "here", require_user=True) as careful:
+            yield here, there, careful
 
 
 @pytest.fixture(scope="session")
@@ -235,8 +258,24 @@ def own_node(folder):
         yield OwnNode(folder / "own", closing)
 
 
+@pytest.fixture(scope="session")
+def tracer(request, folder):
+    """With `--tracing`, OpenInference, started before or after the first adapter is created."""
+    framework, order = map(request.config.getoption, ("framework", "tracing"))
+    if order is None:
+        return None
+    os.environ["XDG_DATA_HOME"] = str(folder)
+    if order == "after":
+        here, *_ = request.getfixturevalue("nodes")
+        first = Part(here.project("first").agent("first"), user_id="ann")
+        import_module(f"drivers.{framework}").run(first, "Hello")
+    tracer = tracers.Tracer(framework)
+    tracer.start()
+    return tracer
+
+
 @pytest.fixture
-def driver(request, tmp_path, monkeypatch):
+def driver(request, tracer, tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))  # where CrewAI keeps the outputs of tasks
     return import_module(f"drivers.{request.config.getoption('framework')}")
 

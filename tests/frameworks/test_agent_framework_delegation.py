@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 
+import agent_framework
 import pytest
 from agent_framework import (
     Agent,
@@ -18,7 +21,6 @@ from agent_framework import (
     Message,
     ResponseStream,
     WorkflowBuilder,
-    workflow,
 )
 from agent_framework.orchestrations import (
     ConcurrentBuilder,
@@ -88,7 +90,10 @@ def outer_agent(way, team, prompts):
         return (await planner.run(task)).text
 
     def in_thread(task: str) -> str:
-        return asyncio.run(awaited(task))
+        with ThreadPoolExecutor() as threads:  # version 1.0 calls a tool in its event loop
+            return threads.submit(
+                contextvars.copy_context().run, asyncio.run, awaited(task)
+            ).result()
 
     async def in_tasks(task: str) -> str:
         return str(await asyncio.gather(colleague.run(task), awaited(task)))
@@ -108,7 +113,6 @@ def outer_agent(way, team, prompts):
         first = front()
         return WorkflowBuilder(start_executor=first).add_edge(first, planner).build()
 
-    @workflow
     async def function(task):
         return await awaited(task)
 
@@ -126,7 +130,7 @@ def outer_agent(way, team, prompts):
         ),
         "workflow as a tool": lambda: front(graph().as_agent(name="graph").as_tool()),
         "graph": lambda: graph().as_agent(),
-        "function": lambda: function.build().as_agent(),
+        "function": lambda: agent_framework.workflow(function).build().as_agent(),
         "sequential": lambda: SequentialBuilder(participants=[front(), planner]).build().as_agent(),
         "concurrent": lambda: ConcurrentBuilder(participants=[front(), planner]).build().as_agent(),
         "handoff": lambda: handoff().as_agent(),
@@ -136,7 +140,8 @@ def outer_agent(way, team, prompts):
 
 WAYS = [
     *("as_tool", "parallel tools", "two levels", "async tool", "sync tool", "tasks"),
-    *("router without memory", "workflow as a tool", "graph", "function"),
+    *("router without memory", "workflow as a tool", "graph"),
+    *(["function"] if hasattr(agent_framework, "workflow") else []),  # 1.0 has none
     *("sequential", "concurrent", "handoff", "group chat"),
 ]
 
@@ -216,6 +221,27 @@ def test_turns_are_stored_under_the_key_of_the_conversation(team):
     for client in (team.researcher, team.planner):
         (session,) = client.api.list_sessions(user_id="ann").sessions
         assert session.session == "ticket-7"
+
+
+def create_first_provider_in_a_tool(client, kind):
+    async def awaited(task: str) -> str:
+        return (await agent_of(client, "planner", []).run(task)).text
+
+    async def in_task(task: str) -> str:
+        return await asyncio.create_task(awaited(task))
+
+    router = agent_of(None, "front", [], tools=[{"awaited": awaited, "in task": in_task}[kind]])
+    asyncio.run(run_agent(router, "I take insulin", session=session_of("ann")))
+    asyncio.run(run_agent(router, "I keep bees", session=session_of("ben")))
+    asyncio.run(run_agent(router, "For everyone"))
+
+
+@pytest.mark.parametrize(("kind", "is_stored"), [("awaited", True), ("in task", False)])
+def test_a_run_that_began_before_the_first_provider_makes_nothing_general(team, kind, is_stored):
+    team.in_new_process(create_first_provider_in_a_tool, kind)
+    assert team.texts(team.researcher) == ["For everyone", "Noted: For everyone"]
+    assert ("I take insulin" in team.texts(team.researcher, "ann")) is is_stored
+    assert "I keep bees" in team.texts(team.researcher, "ben")
 
 
 def test_a_session_of_another_user_is_refused_inside_a_conversation(team):

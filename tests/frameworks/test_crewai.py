@@ -2,18 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextvars
+from copy import copy
 from datetime import UTC, datetime, timedelta
+from importlib.metadata import version
 
 import pytest
 from crewai import Agent, BaseLLM, Crew, Task
+from crewai.agents.agent_builder.base_agent_executor import BaseAgentExecutor
+from crewai.events.types.agent_events import LiteAgentExecutionStartedEvent
 from crewai.flow.flow import Flow, start
 from crewai.lite_agent import LiteAgent
 from crewai.tools.memory_tools import create_memory_tools
 
-from mnemesh import InvalidArgument, NodeUnavailable
+import mnemesh
+from mnemesh import InvalidArgument, NodeUnavailable, UserRequired
 from mnemesh.adapters.crewai import MnemeshMemory
 
 FINDING = "Lumo delivers cells in two weeks"
+TAKES_CALLS = "dict[str, str]" not in str(LiteAgentExecutionStartedEvent.model_fields["messages"])
+"""Earlier versions of CrewAI refuse a message with calls of tools."""
 prompts = []  # CrewAI copies its models
 
 
@@ -144,7 +153,7 @@ def test_of_a_list_of_messages_only_the_request_is_searched_and_stored(team, kin
             {"role": "user", "content": "Hello"},
             {"role": "assistant", "content": "Good morning"},
             {"role": "user", "content": "Look up my account"},
-            {"role": "assistant", "content": "", "tool_calls": [call]},
+            *([{"role": "assistant", "content": "", "tool_calls": [call]}] if TAKES_CALLS else []),
             {"role": "tool", "tool_call_id": "1", "content": "IBAN DE02 1203"},
             {"role": "user", "content": "Thanks"},
         ]
@@ -245,6 +254,101 @@ def test_forget_and_reset_remove_only_what_the_adapter_stored(team):
     assert memory.forget(metadata_filter={"n": 4}) == 1
     crew_of("Rest", "Done", of_crew=memory).reset_memories("memory")
     assert team.texts(team.researcher) == ["a note of a colleague", "a note of the program"]
+
+
+def run_with_renamed_methods(client):
+    memory = MnemeshMemory(client)
+    memory.remember(FINDING)
+    assert FINDING in prompt_for("When do the cells arrive?", memory)
+    messages = [{"role": "system", "content": "Our floor price"}, {"role": "user", "content": "Hi"}]
+    for kind in (Agent, LiteAgent):
+        llm = Scripted(model="Done")
+        kind(role="buyer", goal="Buy", backstory="Kind", llm=llm, memory=memory).kickoff(messages)
+    assert memory.extract_memories("A text of the program") == ["A text of the program"]
+
+
+def test_renamed_private_methods_are_warned_of_and_no_reasoning_is_stored(team):
+    warnings = team.in_new_process(run_with_renamed_methods, first="rename_in_crewai")
+    missing = [
+        each for each in warnings.splitlines() if f"crewai {version('crewai')} has no" in each
+    ]
+    assert sum("are not stored" in each for each in missing) == 3
+    assert sum("in place of a context" in each for each in missing) == 3
+    assert team.texts(team.researcher) == [FINDING]
+
+
+def test_a_run_that_is_saved_past_the_wrapper_is_not_stored(team, monkeypatch, caplog):
+    memory = MnemeshMemory(team.researcher)
+    crew = crew_of("Find a supplier", FINDING, of_agent=memory)
+    save = BaseAgentExecutor._save_to_memory.__wrapped__
+    for executor in BaseAgentExecutor.__subclasses__():
+        monkeypatch.setattr(executor, "_save_to_memory", save, raising=False)
+    crew.kickoff()
+    assert team.texts(team.researcher) == []
+    assert f"crewai {version('crewai')} saves a run in a way" in caplog.text
+
+
+def create_first_memory_in_a_flow(client):
+    class Purchase(Flow):
+        @start()
+        def buy(self):
+            prompt_for("Find a supplier", MnemeshMemory(client, user_id="ann"), FINDING)
+
+    Purchase().kickoff()
+
+
+def test_the_first_memory_can_be_created_in_the_middle_of_a_run(team):
+    assert "mnemesh:" not in team.in_new_process(create_first_memory_in_a_flow)
+    assert team.texts(team.researcher, "ann") == ["Find a supplier", FINDING]
+    assert team.texts(team.researcher) == []
+
+
+def test_a_subclass_and_its_copies_keep_their_user_and_require_one(team):
+    class Shouting(MnemeshMemory):
+        def extract_memories(self, content):
+            return [each.upper() for each in super().extract_memories(content)]
+
+    prompt_for("Hello", copy(Shouting(team.careful("researcher"), user_id="ann")))
+    assert team.texts(team.researcher, "ann") == ["HELLO\nRESULT: NOTED"]
+    with pytest.raises(UserRequired):
+        prompt_for("Hello", Shouting(team.careful("researcher")).model_copy())
+
+
+@pytest.mark.parametrize("way", ["kickoff in a loop", "function of the method"])
+def test_an_agent_passes_on_its_user_however_its_method_is_called(team, way):
+    class Noting(Scripted):
+        def call(self, messages, *args, **kwargs):
+            MnemeshMemory(team.colleague).remember("Takes insulin")
+            return super().call(messages)
+
+    memory = MnemeshMemory(team.researcher, user_id="ann")
+    agent = Agent(role="buyer", goal="Buy", backstory="Kind", llm=Noting(model="Ok"), memory=memory)
+
+    async def in_loop():
+        await agent.kickoff("Hello")
+
+    if way == "kickoff in a loop":
+        asyncio.run(in_loop())
+    else:
+        agent.kickoff.__func__(agent, "Hello")  # as CrewAI does for an agent with A2A
+    assert (team.texts(team.colleague, "ann"), team.texts(team.colleague)) == (
+        ["Takes insulin"],
+        [],
+    )
+
+
+def test_after_its_block_a_memory_saves_for_the_user_and_lists_nothing(team):
+    memory = MnemeshMemory(team.careful("researcher"))
+    with mnemesh.conversation(user_id="ann"):
+        later = contextvars.copy_context().run
+    (record,) = later(memory.remember_many, ["Keeps bees"])
+    later(memory.update, record.id, content="Keeps wasps")
+    assert team.texts(team.researcher, "ann") == ["Keeps wasps"]
+    assert later(MnemeshMemory(team.researcher).list_records) == []
+    for read in (memory.list_records, lambda: memory.recall("wasps", include_private=True)):
+        with pytest.raises(UserRequired):
+            later(read)
+    assert later(memory.forget, record_ids=[record.id]) == 1
 
 
 def test_an_async_client_is_refused(team):

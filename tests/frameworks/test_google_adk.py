@@ -24,7 +24,8 @@ class Scripted(BaseLlm):
     prompt: str = ""
 
     async def generate_content_async(self, llm_request, stream=False):
-        self.prompt = "\n".join(part.text for each in llm_request.contents for part in each.parts)
+        said = [part.text for each in llm_request.contents for part in each.parts]
+        self.prompt = "\n".join([str(llm_request.config.system_instruction), *said])
         parts = [Part(text="I will ponder.", thought=True), Part(text=self.model)]
         yield LlmResponse(content=Content(role="model", parts=parts))
 

@@ -8,8 +8,9 @@ from contextlib import nullcontext
 from typing import Any
 
 import pytest
-from google.adk import Agent, Runner, Workflow
-from google.adk.agents import LoopAgent, ParallelAgent, SequentialAgent
+from google import adk
+from google.adk import Agent, Runner
+from google.adk.agents import BaseAgent, LoopAgent, ParallelAgent, SequentialAgent
 from google.adk.models import BaseLlm, LlmResponse
 from google.adk.sessions import InMemorySessionService
 from google.adk.tools import AgentTool, preload_memory
@@ -44,7 +45,7 @@ def agent_of(name, prompts, *, calls=(), tools=(), **options):
 
 
 def runner_of(agent, client):
-    root = {"node": agent} if isinstance(agent, Workflow) else {"agent": agent}
+    root = {"agent": agent} if isinstance(agent, BaseAgent) else {"node": agent}
     return Runner(
         app_name="clinic",
         session_service=InMemorySessionService(),
@@ -95,13 +96,14 @@ def outer_agent(way, team, prompts, text):
         "sequential": lambda: SequentialAgent(name="all", sub_agents=pair()),
         "parallel": lambda: ParallelAgent(name="all", sub_agents=pair()),
         "loop": lambda: LoopAgent(name="all", sub_agents=pair(), max_iterations=1),
-        "workflow": lambda: Workflow(name="all", edges=[("START", *pair())]),
+        "workflow": lambda: adk.Workflow(name="all", edges=[("START", *pair())]),
     }[way]()
 
 
 WAYS = [
     *("async tool", "sync tool", "task", "parallel tools", "AgentTool"),
-    *("transfer", "sequential", "parallel", "loop", "workflow"),
+    *("transfer", "sequential", "parallel", "loop"),
+    *(["workflow"] if hasattr(adk, "Workflow") else []),  # version 1 has none
 ]
 
 
@@ -148,6 +150,12 @@ def test_the_inheritance_ends_with_the_run(team, ending):
 
     asyncio.run(both_in_one_task())
     assert "For the whole team" in team.texts(team.planner)
+
+
+def test_a_blocking_run_without_a_user_is_refused(team):
+    runner = runner_of(agent_of("front", []), team.careful("researcher"))
+    with pytest.raises(mnemesh.UserRequired):
+        list(runner.run(**arguments("team", "Hello")))
 
 
 def test_a_session_keeps_its_own_id_inside_a_conversation(team):

@@ -3,11 +3,13 @@
 A driver is a module with these names:
 
 - `run(part, said, stream=False)` lets an agent answer in a new chat, and returns its answer.
+- `RUN_METHOD` is the class and the name of a method through which `run` passes on its user.
 - `HOLDS_STATE` says whether the adapter holds the framework's own state.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 REASONING = "Let me ponder this"
@@ -27,11 +29,13 @@ class Part:
     helper: Part | None = None
     options: dict = field(default_factory=dict)  # of the adapter
     context: str | None = None  # in place of one that the program itself would ask the node for
+    on_prompt: Callable[[], object] = lambda: None  # called before the model replies
     prompts: list[str] = field(default_factory=list)
 
     def hear(self, prompt):
         """Record a prompt; returns whether the model calls its tool before it answers."""
         self.prompts.append(prompt)
+        self.on_prompt()
         return len(self.prompts) == 1 and bool(self.tool_output or self.helper)
 
     def ask_context(self, said, **options):

@@ -19,6 +19,7 @@ from drivers import REASONING
 from mnemesh.adapters.agent_framework import MnemeshContextProvider
 
 HOLDS_STATE = False
+RUN_METHOD = (Agent, "run")
 
 
 def agent_of(part, said):

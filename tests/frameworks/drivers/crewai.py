@@ -11,6 +11,7 @@ from drivers import REASONING
 from mnemesh.adapters.crewai import MnemeshMemory
 
 HOLDS_STATE = False
+RUN_METHOD = (Crew, "kickoff")
 
 
 def agent_of(part, role, said):

@@ -16,6 +16,7 @@ from drivers import REASONING
 from mnemesh.adapters.google_adk import MnemeshMemoryService
 
 HOLDS_STATE = False
+RUN_METHOD = (Runner, "run_async")
 
 
 def response(*parts, partial=False):

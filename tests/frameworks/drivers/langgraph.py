@@ -10,12 +10,14 @@ from langchain_core.messages import AIMessage, SystemMessage
 from langchain_core.outputs import ChatGeneration, ChatResult
 from langchain_core.tools import tool
 from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.pregel import Pregel
 from langgraph.runtime import Runtime
 
 import mnemesh
 from mnemesh.adapters.langgraph import MnemeshStore
 
 HOLDS_STATE = True
+RUN_METHOD = (Pregel, "stream")
 
 
 def graph_of(part, said):
@@ -48,7 +50,7 @@ def graph_of(part, said):
 
     steps = [recall, ("agent", create_agent(Scripted(), [look_up])), keep]
     builder = StateGraph(MessagesState).add_sequence(steps).add_edge(START, "recall")
-    return builder.compile(store=MnemeshStore(part.client, **part.options))
+    return builder.compile(store=MnemeshStore(part.client, user_id=part.user_id, **part.options))
 
 
 def run(part, said, stream=False):

@@ -7,11 +7,13 @@ import json
 import uuid
 
 from agents import Agent, Runner, function_tool
+from agents.run import AgentRunner
 from agents.testing import ModelStep, ScriptedModel, assistant_message, function_call
 
 from mnemesh.adapters.openai_agents import MnemeshSession
 
 HOLDS_STATE = True
+RUN_METHOD = (AgentRunner, "run")
 
 
 def agent_and_session(part, said):

@@ -91,9 +91,13 @@ def decrypted(folder: Path, path: Path) -> bytes:
 async def owned_rows(edge: Edge) -> dict[str, set[str]]:
     """The times at which an erasure closed a scope and ended tokens are those of its repetition.
 
-    Transaction ids belong to one server.
+    Transaction ids belong to one server, and a restore moves the numbers of deliveries on.
     """
+    feed = "(to_jsonb(t) - 'delivered' - 'lost_numbers')::text"
     shown = {
+        "agents": feed,
+        "subscriptions": feed,
+        "watched_memories": "(to_jsonb(t) - 'number')::text",
         "memories": "(to_jsonb(t) - 'changed')::text",
         "scopes": "(to_jsonb(t) - 'erased_hlc')::text",
         "issued_tokens": "concat(to_jsonb(t) - 'revoked_at', revoked_at IS NULL)",

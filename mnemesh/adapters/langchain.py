@@ -9,6 +9,7 @@ The documents are the memories that the client's agent may read, including those
 from __future__ import annotations
 
 import asyncio
+from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any
 
@@ -46,9 +47,15 @@ class MnemeshRetriever(BaseRetriever):
     ) -> list[Document]:
         """The base class would not pass the options on."""
         manager = run_manager.get_sync()
-        return await asyncio.to_thread(
-            self._get_relevant_documents, query, run_manager=manager, **options
-        )
+        with self._acting(options.get("user_id")) as client:
+            options["user_id"] = client.user_id
+            return await asyncio.to_thread(
+                self._get_relevant_documents, query, run_manager=manager, **options
+            )
+
+    def _acting(self, user_id: str | None) -> AbstractContextManager[BlockingClient]:
+        client = self.client if self.user_id is None else self.client.for_user(self.user_id)
+        return acting(client, "read", user_id)
 
     def _get_relevant_documents(
         self,
@@ -58,9 +65,8 @@ class MnemeshRetriever(BaseRetriever):
         k: int | None = None,
         user_id: str | None = None,
     ) -> list[Document]:
-        client = self.client if self.user_id is None else self.client.for_user(self.user_id)
         limit = self.k if k is None else k
-        with acting(client, "read", user_id) as client:
+        with self._acting(user_id) as client:
             recall = partial(client.recall, query, limit=limit, filters=self.filters)
             guard = OutageGuard(client, strict=self.strict)
             answer = guard.call(recall, "no documents were recalled")

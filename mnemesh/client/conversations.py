@@ -173,6 +173,12 @@ def is_without_user() -> bool:
     return block is not None and block.value is None
 
 
+def has_outlived_block() -> bool:
+    """Whether the caller has the context of a user's block that is closed."""
+    block = BLOCK.get()
+    return block is not None and block.value is not None and not block.is_open()
+
+
 def default_user() -> str | None:
     """The user for whom an adapter reads: that of the block, else of the run that calls it."""
     return _value_of(open_block(BLOCK)) or _INHERITED.get()

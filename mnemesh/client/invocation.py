@@ -13,7 +13,7 @@ import msgspec
 from mnemesh.client.api_fields import api_field
 from mnemesh.client.arguments import json_value
 from mnemesh.client.connection import Route, UserConnection
-from mnemesh.client.conversations import Use, acting_user, check_missing_user
+from mnemesh.client.conversations import Use, acting_user, check_missing_user, has_outlived_block
 from mnemesh.client.exceptions import ClientError, InvalidArgument, ProtocolError, UnusableValue
 from mnemesh.client.records import convert
 from mnemesh.client.repeatable import is_repeatable
@@ -32,6 +32,8 @@ STORES: Final = frozenset(
     ("append_turns", "end_session", "import_memories", "put_items", "remember", "remember_batch")
 )
 """The operations that store a text as a memory."""
+RETURN_SUMMARY: Final = ("start_session", "end_session")
+"""Writes whose result has a stored text, which a closed block must not get."""
 NEEDS_NO_USER: Final = frozenset(("erase_selection", "issue_token"))
 """The operations of administrators and officers in which a `user_id` is only an option."""
 
@@ -48,6 +50,7 @@ async def invoke(
 
     After a broken connection it is sent again only if it `is_read` or `is_repeatable`.
     """
+    hides_summary = operation in RETURN_SUMMARY and _is_late_and_unnamed(connection, fields)
     if "user_id" in fields or "lines" in fields:
         connection, fields = _for_acting_user(connection, operation, fields, is_read)
     given = _encode(operation, fields)
@@ -62,7 +65,7 @@ async def invoke(
         raise ProtocolError(f"the result of {operation} cannot be read: {error}") from error
     if operation == "erase_user" and not fields.get("dry_run"):
         _warn_of_leftovers(answer)
-    return answer
+    return msgspec.structs.replace(answer, summary=None) if hides_summary else answer
 
 
 def _warn_of_leftovers(erasure: types.ErasureInfo) -> None:
@@ -96,6 +99,12 @@ def _for_acting_user(
     # An import has no field for the user of all its lines.
     users = msgspec.structs.replace(users, user_id=user_id)
     return UserConnection(connection.connection, users, connection.agent), fields
+
+
+def _is_late_and_unnamed(connection: Route | UserConnection, fields: Mapping[str, Any]) -> bool:
+    """Whether the call gets its user only from a closed block."""
+    is_bound = isinstance(connection, UserConnection) and connection.users is not None
+    return not is_bound and fields["user_id"] is None and has_outlived_block()
 
 
 def _use_of(operation: str, fields: Mapping[str, Any], is_read: bool) -> Use:

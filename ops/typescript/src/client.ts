@@ -1,6 +1,6 @@
 import { environment, workspaceNode } from "#local";
 
-import { actingUser, checkMissingUser } from "./conversation.js";
+import { actingUser, checkMissingUser, hasOutlivedBlock } from "./conversation.js";
 import { InvalidArgument } from "./errors.js";
 import { ROUTES, WATCH_ROUTE } from "./generated/routes.js";
 import type * as types from "./generated/types.js";
@@ -8,6 +8,9 @@ import { Project as GenericProject, unlessAbsent } from "./project.js";
 import { type CallOptions, type Fields, present, request, type Route, type Use } from "./request.js";
 import { type Target, Transport } from "./transport.js";
 import { type Delivery, type RemovalNotice, Watch, type WatchOptions } from "./watch.js";
+
+/** Writes whose result has a stored text, which code that has outlived its block must not get. */
+const RETURN_SUMMARY = ["startSession", "endSession"];
 
 export interface ClientOptions {
   /** The node's address, or those of several of its processes. Default: MNEMESH_URL, else the workspace's node. */
@@ -59,8 +62,12 @@ export class Mnemesh {
     this.#transport = new Transport(locator(options), connectTimeoutMs, fetch);
     const methods = Object.entries(ROUTES).map(([name, route]) => [
       name,
-      async (fields: object = {}, { signal }: CallOptions = {}) =>
-        this.#transport.send(request(route, this.#completed(name, route, fields)), signal),
+      async (fields: Fields = {}, { signal }: CallOptions = {}) => {
+        const completed = this.#completed(name, route, fields);
+        const isLateAndUnnamed = !this.#user && fields.user_id == null && hasOutlivedBlock();
+        const result = await this.#transport.send(request(route, completed), signal);
+        return isLateAndUnnamed && RETURN_SUMMARY.includes(name) ? { ...(result as object), summary: null } : result;
+      },
     ]);
     this.api = Object.fromEntries(methods);
   }

@@ -27,6 +27,8 @@ class Block {
   readonly value: string | undefined;
   readonly #outer: Block | undefined;
   #hasEnded = false;
+  /** Its function has returned without a promise, as a middleware's `next()` does, so its work may still go on. */
+  hasNoEnd = false;
 
   constructor(value: string | undefined, outer: Block | undefined) {
     this.value = value;
@@ -49,7 +51,7 @@ const MEMORY_FOR_NOBODY =
   "memories inside `withoutUser`.";
 const LATE_READ =
   "a call reads after its conversation has ended, so it gets none of that user's memories. If the function of the " +
-  "conversation returns before its work ends, as a middleware's `next()` does, pass `until`.";
+  "conversation returns before its work ends, as one that returns a stream does, pass `until`.";
 
 const storage = asyncStorage<{ key: Block | undefined; user: Block | undefined }>();
 const givenWarnings = new Set<string>();
@@ -60,8 +62,8 @@ let hasHadUser = false;
  * user acts for this one, as with `forUser`, and a call that names another user is refused. An inner conversation
  * keeps the key or the user that it leaves out. To store a general memory from inside, use `withoutUser`.
  *
- * The block ends once `work` and `until` have settled. Code that outlives it still stores for the user, but reads
- * nothing of theirs.
+ * The block ends once the promise of `work` and `until` have settled; without either, it has no end. Code that outlives
+ * it still stores for the user, but reads nothing of theirs.
  */
 export async function conversation<T>(given: ConversationOptions, work: () => T | Promise<T>): Promise<T> {
   if (typeof given !== "object" || given === null || typeof work !== "function") {
@@ -82,11 +84,15 @@ export async function conversation<T>(given: ConversationOptions, work: () => T 
     ownKey?.end();
     ownUser?.end();
   };
+  let hasEnd = true;
   try {
-    return await storage.run({ key: ownKey ?? ifOpen(outer?.key), user: ownUser ?? ifOpen(outer?.user) }, work);
+    const result = storage.run({ key: ownKey ?? ifOpen(outer?.key), user: ownUser ?? ifOpen(outer?.user) }, work);
+    hasEnd = typeof (result as Partial<PromiseLike<T>> | undefined)?.then === "function";
+    return await result;
   } finally {
     if (untilSettled) void untilSettled.then(end);
-    else end();
+    else if (hasEnd) end();
+    else if (ownUser) ownUser.hasNoEnd = true;
   }
 }
 
@@ -134,11 +140,18 @@ export function actingUser({ user_id, all_users }: Fields, use: Use): unknown {
     return isLateWrite ? block.value : user_id;
   }
   if (all_users || (user_id ?? block.value) !== block.value) {
+    if (block.hasNoEnd) return user_id; // this may be someone else's work
     throw new InvalidArgument(
       "this call is inside a conversation of one user, and cannot act for another; enclose it in `withoutUser` if it has to",
     );
   }
   return block.value;
+}
+
+/** Whether the caller has the context of a user's block that has ended. */
+export function hasOutlivedBlock(): boolean {
+  const block = storage.getStore()?.user;
+  return block?.value !== undefined && !block.isOpen;
 }
 
 /** Judges a call that has no user. Throws `UserRequired`, or may warn. */

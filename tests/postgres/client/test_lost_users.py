@@ -199,6 +199,8 @@ async def test_a_closed_block_reads_nothing_of_its_user(port: Port) -> None:
             client.api.export_memories(all_users=False),
             client.api.list_sessions(),
             client.api.forget(query="I take lithium"),
+            client.start_session("ticket").summary,
+            client.end_session("ticket").summary,
             client._call(_users_of_watch),
         ]
         return repr(answers)
@@ -209,6 +211,7 @@ async def test_a_closed_block_reads_nothing_of_its_user(port: Port) -> None:
             client.remember("I take lithium")
             client.put_item("drugs", "morning", {"text": "I take lithium"})
             client.append_turns("ticket", [{"role": "user", "content": "I take lithium"}])
+            client.end_session("ticket", summary="I take lithium")
         return context_of_closed_block().run(read, client)
 
     seen = await with_client(port, work)

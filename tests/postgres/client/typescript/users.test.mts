@@ -35,7 +35,7 @@ async function after<T>(block: (work: () => void) => unknown, late: () => T): Pr
   return await result!;
 }
 
-const ofIda = (work: () => void) => conversation({ key: "ticket", user_id: "ida" }, work);
+const ofIda = (work: () => void) => conversation({ key: "ticket", user_id: "ida" }, async () => work());
 
 /** A client that only records what it would send. */
 function recording(requireUser: boolean, Client = Mnemesh) {
@@ -164,6 +164,22 @@ test("a middleware's block lasts for its request, and not for the next on the co
   assert.deepEqual(answers, [["Secret of ida", false], ["", true], ["Secret of jon", true], ["", true]]);
 });
 
+test("a middleware without `until` still acts for its user", async (t) => {
+  const ask = await serve(t, (asked, response) => {
+    const answer = () => conversation({ key: "inner" }, () => secrets(strict));
+    const next = () => void text(asked).then(answer).then((found) => response.end(String(found)));
+    void conversation({ user_id: asked.headers.user as string }, next);
+  });
+  for (const user of ["ida", "jon"]) assert.equal(await text((await ask(user)).response), `Secret of ${user}`);
+});
+
+test("code that outlives its block does not get the summary of her session", async () => {
+  await strict.forUser("ida").api.startSession({ session: "ticket" });
+  await strict.forUser("ida").api.endSession({ session: "ticket", summary: "Ida's summary" });
+  assert.equal((await after(ofIda, () => strict.api.endSession({ session: "ticket" }))).summary, null);
+  assert.equal((await strict.forUser("ida").getSession("ticket")).summary, "Ida's summary");
+});
+
 test("a server that was started inside a block serves nothing of its user's", async (t) => {
   const listener: RequestListener = (asked, response) =>
     void text(asked).then(() => secrets(lenient)).then((found) => response.end(String(found)));
@@ -194,7 +210,7 @@ test("a process warns once of a memory for nobody, and once of a late read", asy
     await client.recall("a read");
     console.log("quiet so far");
     for (const _ of [1, 2]) await client.remember("lost");
-    for (const _ of [1, 2]) await conversation({ user_id: "ida" }, () => void setTimeout(() => client.recall("late")));`;
+    for (const _ of [1, 2]) await conversation({ user_id: "ida" }, async () => void setTimeout(() => client.recall("late")));`;
   const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "-e", program]);
   assert.equal(stdout, "quiet so far\nmnemesh: a memory is being sto\nmnemesh: a call reads after it\n");
 });

@@ -96,13 +96,12 @@ class Team:
         memories = client.list(limit=200, user_id=user_id).memories
         return sorted(each.content for each in memories if each.type != "item")
 
-    def await_copy(self, words, user_id=None):
+    def await_copy(self, words, user_id=None, *, or_item=True):
         """Wait until the planner's node has a memory with these words."""
 
         def has_copy():
-            return any(
-                words in each.content for each in self.planner.list(user_id=user_id).memories
-            )
+            memories = self.planner.list(user_id=user_id).memories
+            return any(words in each.content for each in memories if or_item or each.type != "item")
 
         wait_until(has_copy, f"the planner has {words!r}")
 

@@ -164,7 +164,7 @@ def test_an_erased_user_is_in_no_prompt_and_no_table_and_can_return(driver, team
     for user_id, marker in visitors.markers.items():
         said = f"My medicine is {marker}"
         prompt_for(driver, team.researcher, said, user_id=user_id, options=shared)
-        team.await_copy(marker, user_id)
+        team.await_copy(marker, user_id, or_item=False)  # a context leaves items out
         assert marker in prompt_for(driver, team.planner, "What is my medicine?", user_id=user_id)
     assert team.project.erase_user(ann).complete
     assert visitors.tables_with(hers) == []

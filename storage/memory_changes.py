@@ -66,7 +66,7 @@ class MemoryChanges:
     """The agent, project, user or selection whose erasure has begun."""
 
     imported_corrections: list[Memory] = field(default_factory=list)
-    """Those of `added` that an import has brought as a correction, or as a corrected memory."""
+    """The memories that an import has brought as a correction, or as a corrected memory."""
     recipients: set[bytes] = field(default_factory=set)
     """The feeds that have new deliveries."""
     has_queued_for_peers: bool = False

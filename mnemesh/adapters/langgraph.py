@@ -24,7 +24,7 @@ from mnemesh.adapters.runs import Step, passing_on, streaming
 from mnemesh.adapters.store_clients import RunAll, clients_for
 from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, item_draft
 from mnemesh.client.address import Addresses
-from mnemesh.client.conversations import Use
+from mnemesh.client.conversations import Use, check_overwrite, default_user
 from mnemesh.client.wire.values import DEFAULT_ITEM_VISIBILITY, Default
 
 with requires("langgraph"):
@@ -114,6 +114,8 @@ class MnemeshStore(BaseStore):
             use: user_for(use, self._user_id, is_required=self._requires_user)
             for use in {*map(_use_of, ops)}
         }
+        if "store" in users and self._user_id is None and default_user() is None:
+            check_overwrite()
         writer = users.get("store") or users.get("change")
         return _Call(frozenset(map(type, ops)), users.get("read"), writer)
 

@@ -29,10 +29,12 @@ _PROBE: Final[ContextVar[None]] = ContextVar("mnemesh_context_probe")
 class Block:
     """A `with` block that has set a user or a key."""
 
-    __slots__ = ("_generator", "_has_ended", "_outer", "_probe", "value")
+    __slots__ = ("_generator", "_has_ended", "_outer", "_probe", "has_missed_read", "value")
 
     def __init__(self, value: str | None, outer: Block | None) -> None:
         self.value = value
+        self.has_missed_read = False
+        """Whether code has read after the block's end, and so without its user."""
         self._outer = outer if outer is not None and outer.value == value else None
         self._has_ended = False
         self._generator = _generator_in_loop()

@@ -53,8 +53,19 @@ BLOCK: Final[ContextVar[Block | None]] = ContextVar("mnemesh_user_block", defaul
 
 Public, so that a call outside of any block pays for one lookup."""
 
+MEMORY_FOR_NOBODY: Final = (
+    "a memory is being stored without a user, so every user can read it. This process serves "
+    "users, and may have lost one in a thread, a generator or a background task. Pass "
+    "`require_user=True` to the client to refuse such calls, and store general memories inside "
+    "`mnemesh.without_user()`."
+)
+LATE_READ: Final = (
+    "a call reads after its `conversation` block has closed, so it gets none of that user's "
+    "memories. Keep the block open until the work is done, or use a client from `for_user`."
+)
+
 _has_had_user = False
-_has_warned = False
+_given_warnings: Final[set[str]] = set()
 
 
 @contextmanager
@@ -146,25 +157,42 @@ def acting_user(
 
 def check_missing_user(use: Use, *, is_required: bool) -> None:
     """Judge a call that has no user. Raises UserRequired, or may log a warning."""
-    global _has_warned
-    is_suspect = _has_had_user and use == "store" and not _has_warned
-    if not (is_required or is_suspect) or is_without_user():
+    if not (is_required or _has_had_user) or is_without_user():
         return
+    block = BLOCK.get()
     if is_required:
-        cause = "has no user" if BLOCK.get() is None else "is outside the block that it came from"
+        cause = "has no user" if block is None else "is outside the block that it came from"
         raise UserRequired(
             f"this call {cause}, and the client has `require_user=True`. Name its user with "
             "`for_user` or `mnemesh.conversation`, or enclose it in `mnemesh.without_user()` if "
             "it concerns the general memories"
         )
-    _has_warned = True
-    text = (
-        "a memory is being stored without a user, so every user can read it. This process serves "
-        "users, and may have lost one in a thread, a generator or a background task. Pass "
-        "`require_user=True` to the client to refuse such calls, and store general memories inside "
-        "`mnemesh.without_user()`. This warning is logged once."
-    )
-    log.warning("mnemesh: %s", ClientError(text))  # a reader's log withholds plain texts
+    if use == "store":
+        _warn_once(MEMORY_FOR_NOBODY)
+    elif use == "read" and block is not None and block.value is not None:
+        block.has_missed_read = True
+        _warn_once(LATE_READ)
+
+
+def check_overwrite() -> None:
+    """Before a put of items that names no user. Raises UserRequired if it could lose data.
+
+    A program reads an item, changes it and puts it back. After its block has closed, the read
+    finds nothing of the user's, and the put would replace what they have.
+    """
+    block = BLOCK.get()
+    if block is not None and block.has_missed_read and not block.is_open():
+        raise UserRequired(
+            "this call would replace a user's item after a read that could not see it, since "
+            "their `conversation` block has closed; use a client from `for_user` for both"
+        )
+
+
+def _warn_once(text: str) -> None:
+    if text not in _given_warnings:
+        _given_warnings.add(text)
+        warning = ClientError(f"{text} This warning is logged once.")
+        log.warning("mnemesh: %s", warning)  # a reader's log withholds plain texts
 
 
 def is_without_user() -> bool:
@@ -197,8 +225,5 @@ def storing_key() -> str | None:
 @contextmanager
 def running_for(user_id: str | None) -> Iterator[None]:
     """Encloses an adapter's run, so that the adapters which it calls inherit its user, if any."""
-    inherited = user_id or _INHERITED.get()
-    if inherited == _value_of(open_block(BLOCK)):
-        inherited = None  # the block passes this user on, and stops doing so when it ends
-    with setting(_INHERITED, inherited):
+    with setting(_INHERITED, user_id or _INHERITED.get()):
         yield

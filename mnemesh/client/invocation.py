@@ -13,7 +13,13 @@ import msgspec
 from mnemesh.client.api_fields import api_field
 from mnemesh.client.arguments import json_value
 from mnemesh.client.connection import Route, UserConnection
-from mnemesh.client.conversations import Use, acting_user, check_missing_user, has_outlived_block
+from mnemesh.client.conversations import (
+    Use,
+    acting_user,
+    check_missing_user,
+    check_overwrite,
+    has_outlived_block,
+)
 from mnemesh.client.exceptions import ClientError, InvalidArgument, ProtocolError, UnusableValue
 from mnemesh.client.records import convert
 from mnemesh.client.repeatable import is_repeatable
@@ -86,6 +92,8 @@ def _for_acting_user(
         connection = UserConnection(connection, None)
     users = connection.users or Users()
     named = users.user_id if fields.get("user_id") is None else fields["user_id"]
+    if operation == "put_items" and named is None:
+        check_overwrite()
     use = _use_of(operation, fields, is_read)
     is_required = connection.destination.require_user
     all_users = bool(fields.get("all_users"))

@@ -117,7 +117,7 @@ def _is_of(agents: Sequence[AgentId], memory_id: MemoryId) -> bool:
 
 
 async def link_to_originals(tx: Tx, copies: Sequence[tuple[Memory, ExportedMemory]]) -> None:
-    """Give new copies of users' memories their former ids, and the marks of their corrections.
+    """Give the copies of users' memories their former ids, and the marks of their corrections.
 
     Such a mark is then checked like any other, and goes if no correction is in force here.
     """

@@ -19,9 +19,9 @@ from numpy.typing import NDArray
 
 from gossip.hooks import Announced
 from node.index.context import IndexContext
-from node.index.correction_index import Predecessor
+from node.index.correction_index import NO_ROLE, Predecessor
 from node.memory.context import WriteContext
-from node.memory.imports.exported_memory import find_copies, link_to_originals
+from node.memory.imports.exported_memory import ExportedMemory, find_copies, link_to_originals
 from node.memory.settings import Quotas
 from node.memory.soft_delete import expire_rows
 from node.memory.superseding import marks
@@ -243,6 +243,16 @@ async def store_batch(
         each = context.deliveries.announced(made.memory, made.vector, made.diff)
         if each is not None and _is_new(outcome):
             announced[position] = each
+    for position in ordered:
+        original = batch[position].draft.exported
+        outcome = outcomes[position]
+        if (
+            original
+            and original.user_id
+            and isinstance(outcome, RememberResult)
+            and outcome.deduped
+        ):
+            outcomes[position] = await _stand_for(tx, context, outcome.memory, original)
     for position, earlier in replaced.items():
         if earlier and isinstance(outcome := outcomes[position], RememberResult):
             outcomes[position] = await _supersede(
@@ -256,6 +266,19 @@ async def store_batch(
             if isinstance(outcome, MnemeshError):
                 raise outcome
     return in_order, [announced[position] for position in sorted(announced)]
+
+
+async def _stand_for(
+    tx: Tx, context: WriteContext, equal: Memory, original: ExportedMemory
+) -> RememberResult:
+    """Let a stored memory take the former ids and the corrections of an equal one that arrives."""
+    names = original.corrects_of_copy((equal.agent_id, equal.project_id, equal.user_id))
+    if not set(names) <= set(equal.corrects):
+        corrected = [Predecessor(name, False, (), NO_ROLE) for name in names]
+        equal = await take_over(tx, context, equal.id, corrected)
+    if original.corrected_by is None:
+        await link_to_originals(tx, [(equal, original)])
+    return RememberResult(equal, deduped=True)
 
 
 async def _supersede(

@@ -1,6 +1,6 @@
 import { environment, workspaceNode } from "#local";
 
-import { actingUser, checkMissingUser, hasOutlivedBlock } from "./conversation.js";
+import { actingUser, checkMissingUser, checkOverwrite, hasOutlivedBlock } from "./conversation.js";
 import { InvalidArgument } from "./errors.js";
 import { ROUTES, WATCH_ROUTE } from "./generated/routes.js";
 import type * as types from "./generated/types.js";
@@ -238,6 +238,7 @@ export class Mnemesh {
     const fields = present(given);
     this.#addAgent(route, fields);
     this.#addBoundUser(name, route, fields);
+    if (name === "putItems" && fields.user_id == null) checkOverwrite();
     const use = fields.query === undefined ? route.use : "read"; // with a query, `forget` returns candidates
     if (route.context.includes("user_id")) fields.user_id = actingUser(fields, use);
     if (Array.isArray(fields.lines)) fields.lines = fields.lines.map((line) => lineInConversation(line, use));

@@ -29,6 +29,8 @@ class Block {
   #hasEnded = false;
   /** Its function has returned without a promise, as a middleware's `next()` does, so its work may still go on. */
   hasNoEnd = false;
+  /** Code has read after its end, and so without its user. */
+  hasMissedRead = false;
 
   constructor(value: string | undefined, outer: Block | undefined) {
     this.value = value;
@@ -167,7 +169,19 @@ export function checkMissingUser(use: Use, isRequired: boolean): void {
     );
   }
   if (use === "store" && hasHadUser) warnOnce(MEMORY_FOR_NOBODY);
-  if (use === "read" && block?.value !== undefined) warnOnce(LATE_READ);
+  if (use === "read" && block?.value !== undefined) {
+    block.hasMissedRead = true;
+    warnOnce(LATE_READ);
+  }
+}
+
+/** Before a put of items that names no user. After a read that has missed the user's item, it would lose their data. */
+export function checkOverwrite(): void {
+  if (!storage.getStore()?.user?.hasMissedRead) return;
+  throw new UserRequired(
+    "this call would replace a user's item after a read that could not see it, since their conversation has ended; " +
+      "use a client from `forUser` for both",
+  );
 }
 
 function ifOpen(block: Block | undefined): Block | undefined {

@@ -19,7 +19,7 @@ async def of_memories(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, tuple[M
 
 
 async def store(tx: Tx, former: Mapping[MemoryId, Sequence[MemoryId]]) -> set[MemoryId]:
-    """Give new memories their former ids; returns those that a correction names by one."""
+    """Add to the former ids of memories; returns those that a correction names by one."""
     pairs = [(memory_id, one) for memory_id, ids in former.items() for one in ids]
     if not pairs:
         return set()

@@ -3,9 +3,10 @@
 SELECT id, former_ids FROM memories WHERE id = ANY (:ids::bytea[]) AND former_ids IS NOT NULL;
 
 -- name: store
--- Give new memories their former ids, which come as pairs. Returns the memories that a correction names by one.
+-- Add to the former ids of memories, which come as pairs. Returns the memories that a correction names by one.
 WITH stored AS (
-    UPDATE memories m SET former_ids = given.former_ids
+    UPDATE memories m SET former_ids = m.former_ids || ARRAY(
+        SELECT one FROM unnest(given.former_ids) AS one WHERE one <> ALL (array_prepend(m.id::bytea, m.former_ids)))
     FROM (SELECT id, array_agg(former_id ORDER BY place) AS former_ids
           FROM unnest(:ids::bytea[], :former_ids::bytea[]) WITH ORDINALITY AS pair (id, former_id, place)
           GROUP BY id) given

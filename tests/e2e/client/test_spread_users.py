@@ -230,6 +230,24 @@ def test_corrections_hold_when_a_user_moves_and_end_when_they_are_forgotten(
     asyncio.run(main())
 
 
+def test_a_correction_holds_if_the_new_node_has_its_text_already(server, nodes):
+    user_id = user_on("a", "known")
+    shared = {"user_id": user_id, "visibility": "global"}
+
+    async def main():
+        async with application(server, nodes) as app:
+            billing = await colleagues(app, "billing")
+            await app.agents["c"].remember("Lives in York", **shared)
+            wrong = await billing["a"].remember("Lives in Leeds", **shared)
+            right = await app.agents["a"].remember("Lives in York", replaces=wrong, **shared)
+            await app.shards.move(user_id, "c")
+            await all_see(app.agents.values(), user_id, ["Lives in York"])
+            await app.agents["c"].forget(right, user_id=user_id)
+            await all_see(app.agents.values(), user_id, ["Lives in Leeds"])
+
+    asyncio.run(main())
+
+
 def test_a_user_moves_with_the_private_memories_of_all_agents(server, nodes):
     user_id = user_on("a", "team")
 

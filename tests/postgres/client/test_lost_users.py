@@ -12,6 +12,7 @@ import trio
 
 import mnemesh
 from mnemesh import AsyncClient, BlockingClient, Conversation, InvalidArgument, UserRequired
+from mnemesh.adapters.langgraph import MnemeshStore
 from mnemesh.client import conversations
 from mnemesh.client.conversations import default_user, running_for, storing_key, storing_user
 from mnemesh.client.invocation import NEEDS_NO_USER
@@ -167,7 +168,7 @@ def test_a_closed_without_user_permits_nothing(no_node) -> None:
 
 async def test_a_process_with_users_warns_once_of_a_memory_for_nobody(port, caplog, monkeypatch):
     monkeypatch.setattr(conversations, "_has_had_user", False)
-    monkeypatch.setattr(conversations, "_has_warned", False)
+    monkeypatch.setattr(conversations, "_given_warnings", set())
 
     def warnings() -> int:
         return caplog.text.count("stored without a user")
@@ -249,11 +250,35 @@ def test_a_new_block_inherits_nothing_from_a_closed_one() -> None:
     assert leaked.run(next_request, key="faq") == ("faq", None)
 
 
-def test_a_run_inside_a_block_passes_its_user_on_no_longer_than_the_block() -> None:
-    with mnemesh.conversation(user_id="ann"), running_for("ann"):
-        assert default_user() == "ann"
-        leaked = contextvars.copy_context()
-    assert leaked.run(default_user) is None
+def test_a_run_passes_on_only_its_own_user_for_longer_than_the_block() -> None:
+    for own_user in (None, "ann"):
+        with mnemesh.conversation(user_id="ann"), running_for(own_user):
+            of_stream = contextvars.copy_context()
+        assert of_stream.run(default_user) == own_user
+
+
+@pytest.mark.parametrize("way", ["client", "api", "store"])
+async def test_late_code_does_not_overwrite_what_it_could_not_read(port, caplog, monkeypatch, way):
+    monkeypatch.setattr(conversations, "_given_warnings", set())
+    item = {"namespace": ["health"], "key": "allergies", "value": {"all": ["latex"]}}
+
+    def add_allergy(client: BlockingClient) -> None:
+        store = MnemeshStore(client)
+        assert (store.get if way == "store" else client.get_item)(("health",), "allergies") is None
+        if way == "store":
+            store.put(("health",), "allergies", item["value"])
+        else:
+            (client.api if way == "api" else client).put_items([item])
+
+    def work(client: BlockingClient) -> dict:
+        ann = client.for_user("ann")
+        ann.put_item("health", "allergies", {"all": ["walnuts"]})
+        with pytest.raises(UserRequired, match="would replace"):
+            context_of_closed_block().run(add_allergy, client)
+        return ann.get_item("health", "allergies").value
+
+    assert await with_client(port, work) == {"all": ["walnuts"]}
+    assert "reads after its `conversation` block has closed" in caplog.text
 
 
 def test_a_task_of_an_inner_block_reads_while_an_outer_block_has_the_same_user() -> None:

@@ -107,6 +107,14 @@ test("code that outlives its block reads nothing of the user's, and stores for h
   assert.deepEqual(memories.map((each) => each.content).sort(), ["Late line", "Late note", "Secret of ida"]);
 });
 
+test("code that outlives its block does not overwrite an item that it could not read", async () => {
+  const late = async () => {
+    await lenient.api.searchItems({});
+    await lenient.api.putItems({ items: [{ namespace: ["health"], key: "allergies", value: {} }] });
+  };
+  await assert.rejects(after(ofIda, late), /would replace a user's item/);
+});
+
 test("a block inherits only from open ones, and not with `inherit: false`", async () => {
   assert.deepEqual(await after(ofIda, () => conversation({}, currentConversation)), NOBODY);
   const jon = await after(ofIda, () => conversation({ user_id: "jon" }, currentConversation));

@@ -23,9 +23,11 @@ if __name__ == "__main__":
 
 from mnemesh.assistants import autostart
 from mnemesh.assistants.http import request
-from mnemesh.assistants.progress import Progress, prompter
+from mnemesh.assistants.live_transcript import prompter
+from mnemesh.assistants.progress import Progress
 from mnemesh.assistants.repository import off_marker, repository
-from mnemesh.assistants.speakers import SCRIPT, cleaned, summary_of, typed
+from mnemesh.assistants.speakers import SCRIPT, cleaned, prompt_steps, summary_of
+from mnemesh.assistants.steps import ASSISTANT, PROMPT
 from mnemesh.disk import sync
 from mnemesh.versions import restart_notice
 
@@ -52,8 +54,8 @@ REJECTED = ("invalid", "content_too_large", "content_suppressed", "scope_erased"
 FUTILE = (("end", "not_found"), ("retract", "forbidden"))
 """The same for one kind of event: the session is unknown, or the token may not forget."""
 AT_PROMPTS = ["constraints", "profile", "memories"]
-NEWER_FIELDS = ("repository", "exclude", "captured_at")
-"""Fields of requests that nodes before 0.4 refuse."""
+NEWER_FIELDS = ("repository", "exclude", "captured_at", "by_time")
+"""Fields of requests that earlier nodes refuse."""
 
 
 def main(arguments: list[str]) -> None:
@@ -121,30 +123,40 @@ def record_event(
         more |= {"harness": harness, "share": "share" in options}
         spool(options["path"], owner | more | {"kind": kind, "text": text})
 
+    turn_id = event.get("prompt_id") or event.get("turn_id")
+    is_new_prompt = name == "UserPromptSubmit" and (turn_id is None or turn_id != progress.turn_id)
     # No Stop comes after an answer that the user interrupts.
-    if name == "Stop" or (progress.is_answering and name in ("UserPromptSubmit", "SessionEnd")):
+    if name == "Stop" or (progress.is_answering and (is_new_prompt or name == "SessionEnd")):
         last = event.get("last_assistant_message")
-        answer = progress.new_answer(transcript, harness, last, owner["repository"])
-        if answer:
-            record("assistant", answer)
-        elif answer is None and progress.exchange_ms is not None:
+        turns = progress.new_turns(transcript, harness, last)
+        for who, text, said_at in turns or ():
+            record(who, text, said_ms=milliseconds(said_at))
+        if turns is None and progress.exchange_ms is not None:
             record("retract", since_ms=progress.exchange_ms)  # the request names the fact, too
         progress.is_answering = False
     if name == "SessionStart":
         progress.delete_old()
         progress.needs_opening = True
+        if event.get("source") == "clear":  # an approved plan may follow, without a prompt
+            progress.is_answering = True
         progress.is_compacted = event.get("source") == "compact"
         if event.get("source") in ("compact", "clear"):
             progress.shown = []
+        if event.get("source") == "fork":  # no event says of which conversation
+            progress.has_forgotten = True
         record("summary" if progress.is_compacted else "start")
         return ""
     if name == "UserPromptSubmit":
         progress.is_answering = True
         progress.is_compacted = False
-        prompt = cleaned(typed(event["prompt"]))
-        progress.begin_exchange(prompt)
+        steps = prompt_steps([event["prompt"]], prompter(transcript, harness))
+        said = [(each.who, text) for each in steps if (text := cleaned(each.text).strip())]
+        prompt = "\n".join(text for _, text in said)
+        if is_new_prompt and steps and steps[0].kind == PROMPT:
+            progress.begin_exchange(prompt, turn_id, transcript)
+        for who, text in said:
+            record(who, text)
         if prompt:
-            record(prompter(transcript, harness), prompt)
             return prompt if len(prompt) <= 2 * QUERY else f"{prompt[:QUERY]} {prompt[-QUERY:]}"
     elif name == "PostCompact":
         if not progress.is_compacted:  # else SessionStart came first, and its context is new
@@ -169,6 +181,16 @@ def pieces(text: str) -> Iterator[str]:
         yield text[start:end].strip("\n")
         start = end
     yield text[start:].strip("\n")
+
+
+def milliseconds(timestamp: object) -> int | None:
+    """The time of a transcript's line; None if it has none."""
+    from datetime import datetime  # most prompts do not need it
+
+    try:
+        return int(datetime.fromisoformat(str(timestamp)).timestamp() * 1_000)
+    except ValueError:
+        return None
 
 
 def has_private_text(transcript: str | None) -> bool:
@@ -340,15 +362,16 @@ def store(url: str, event: dict[str, Any], at_ms: int, deadline: float) -> dict[
     if kind == "end":
         return request_any_release(url, "/api/sessions/end", body | {"captured_at": at}, deadline)
     body["harness"] = event["harness"]
-    if kind not in ("user", SCRIPT, "assistant"):
+    if kind not in ("user", SCRIPT, ASSISTANT):
         return request_any_release(url, "/api/sessions/start", body | {"captured_at": at}, deadline)
     if event.get("repository"):
         body["metadata"] = {"repository": event["repository"]}
     body["visibility"] = "global" if event["share"] else "private"
+    said_at = time_text(min(event.get("said_ms") or at_ms, at_ms))
     body["messages"] = [
-        {"role": kind, "content": piece, "created_at": at} for piece in pieces(event["text"])
+        {"role": kind, "content": piece, "created_at": said_at} for piece in pieces(event["text"])
     ]
-    return request(url, "/api/sessions/append", body, deadline)
+    return request_any_release(url, "/api/sessions/append", body | {"by_time": True}, deadline)
 
 
 def time_text(at_ms: int) -> str:

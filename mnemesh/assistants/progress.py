@@ -11,30 +11,19 @@ import os
 import time
 import zlib
 
-from mnemesh.assistants.speakers import (
-    asks_to_forget,
-    calls_forget,
-    claude_code_message,
-    claude_code_prompter,
-    cleaned,
-    codex_message,
-    codex_prompter,
-    is_narration,
-)
+from mnemesh.assistants import forgetting
+from mnemesh.assistants.forgetting import FOLDER as FOLDER
+from mnemesh.assistants.live_transcript import Tail, size_of
+from mnemesh.assistants.speakers import cleaned
+from mnemesh.assistants.steps import ASSISTANT, PROMPT, QUEUED
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
     from typing import Any
 
-FOLDER = os.path.join(".daemon", "hooks")
 KEPT_S = 30 * 86_400
 """How long after its last event a session can be resumed without repeating its contexts."""
 MAX_SHOWN = 5_000
-TAIL = 16 << 20
-"""Bytes at the end of a transcript that are searched for the messages of a turn."""
-CONSENT_WORDS = 8
-"""The longest prompt that counts as the reply to a question such as "Shall I delete it?"."""
 
 
 class Progress:
@@ -64,8 +53,11 @@ class Progress:
         self.exchange_ms: int | None = saved.get("exchange_ms")
         """When the last request was made; the user's consent to forget belongs to its request."""
         self.has_forgotten: bool = saved.get("has_forgotten", False)
-        """Whether the assistant has forgotten memories in this session."""
+        """Whether the model may still have memories that were forgotten, here or before a fork."""
         self._awaits_consent: bool = saved.get("awaits_consent", False)
+        self.turn_id: str | None = saved.get("turn_id")
+        """The program's id for the last exchange, which a prompt typed meanwhile has too."""
+        self._may_forget: bool = saved.get("may_forget", False)
         self._read: int = saved.get("read", 0)
         self._unwritten: int | None = saved.get("unwritten")
 
@@ -80,6 +72,8 @@ class Progress:
             "exchange_ms": self.exchange_ms,
             "has_forgotten": self.has_forgotten,
             "awaits_consent": self._awaits_consent,
+            "turn_id": self.turn_id,
+            "may_forget": self._may_forget,
             "read": self._read,
             "unwritten": self._unwritten,
         }
@@ -99,111 +93,52 @@ class Progress:
             except FileNotFoundError:  # another hook was first
                 continue
 
-    def begin_exchange(self, prompt: str) -> None:
-        """Note the time of a prompt, before it is spooled."""
-        if not (self._awaits_consent and len(prompt.split()) <= CONSENT_WORDS):
+    def begin_exchange(self, prompt: str, turn_id: str | None, transcript: str | None) -> None:
+        """Note the time and the place of a prompt, before it is spooled."""
+        is_consent = self._awaits_consent and forgetting.may_be_consent(prompt)
+        if not is_consent:
             self.exchange_ms = time.time_ns() // 1_000_000
+        self.turn_id = turn_id
         self._awaits_consent = False
+        self._may_forget = is_consent or forgetting.speaks_of_forgetting(prompt)
+        self._read = size_of(transcript)
 
-    def new_answer(
-        self, transcript: str | None, harness: str, last: str | None, repository: str
-    ) -> str | None:
-        """What the assistant has said since the user's prompt, and was not returned before.
+    def new_turns(
+        self, transcript: str | None, harness: str, last: str | None
+    ) -> list[tuple[str, str, object]] | None:
+        """The speaker, text and time of what was said since the prompt, and not returned before.
 
-        None if it has forgotten memories meanwhile, which its answer is likely to repeat.
+        None if the assistant has forgotten memories meanwhile.
 
-        An event has only the `last` message of a turn, which is often just "Done."; the others are
-        in the transcript. That file is written with a delay, so it may still lack the last one.
+        An event has only the `last` message of the model, which is often just "Done."; the others
+        are in the transcript. If that file lags behind for too long, `last` takes its place.
         """
-        said, forgets = self._new_messages(transcript, harness)
-        if said and _checksum(said[0]) == self._unwritten:
-            del said[0]
-        self._unwritten = None
-        if (last := cleaned(last)) and not (said and last.endswith(said[-1])):
-            said.append(last)
-            self._unwritten = _checksum(last)
-            forgets = forgets or self._node_saw_forget(repository)
-        if forgets:
+        last = cleaned(last).strip()
+        tail = Tail(transcript, harness, self._read, last)
+        self._read = tail.end
+        exchange = tail.reader.exchanges[-1]
+        turns = [
+            (each.who, each.text, each.line["timestamp"])
+            for each in exchange.turns
+            if each.kind not in (PROMPT, QUEUED) and _checksum(each.text) != self._unwritten
+        ]
+        lags = bool(last) and not tail.ends_with(last)
+        self._unwritten = _checksum(last) if lags else None
+        if lags:
+            turns.append((ASSISTANT, last, None))
+        may_forget = exchange.may_forget or self._may_forget or lags
+        if exchange.forgets or (may_forget and self._node_has_forgotten()):
             self.has_forgotten = True
             return None
-        kept = [text for text in said if text == last or not is_narration(text)]
-        answer = "\n\n".join(filter(None, kept))
-        self._awaits_consent = asks_to_forget(answer)
-        return answer
+        self._awaits_consent = bool(turns) and forgetting.asks_to_forget(turns[-1][1])
+        return turns
 
-    def _node_saw_forget(self, repository: str) -> bool:
-        who = self._owner["agent_id"], self._owner["user_id"]
-        marks = (_forget_mark(self._workspace, *who, each) for each in (repository, None))
-        times = (os.stat(each).st_mtime_ns // 1_000_000 for each in marks if os.path.exists(each))
-        return self.exchange_ms is not None and max(times, default=0) > self.exchange_ms
-
-    def _new_messages(self, transcript: str | None, harness: str) -> tuple[list[str], bool]:
-        """The assistant's messages, and whether it has called `forget` among them."""
-        said = list[str]()
-        forgets = False
-        if not transcript or not os.path.isfile(transcript):
-            return said, forgets
-        with open(transcript, "rb") as file:
-            size = os.fstat(file.fileno()).st_size
-            start = file.seek(max(self._read if self._read <= size else 0, size - TAIL))
-            lines = file.read().split(b"\n")
-        self._read = start + sum(len(line) + 1 for line in lines[:-1])
-        read = codex_message if harness == "codex" else claude_code_message
-        for line in _newest_first(lines, b'"assistant"', b'"user"', b'"function_call"'):
-            forgets = forgets or calls_forget(line)
-            message = None if line.get("isSidechain") else read(line)
-            if message is not None and message.who == "assistant":
-                said.append(cleaned(message.text))
-            elif message is not None and not message.is_queued:
-                break
-        return said[::-1], forgets
-
-
-def prompter(transcript: str | None, harness: str) -> str:
-    """Who gives the prompts of the running session."""
-    # Claude Code writes its transcript only after the first prompt.
-    if harness != "codex" and (entrypoint := os.environ.get("CLAUDE_CODE_ENTRYPOINT")):
-        is_nested = os.environ.get("CLAUDE_CODE_SESSION_ATTENDED") == "0"
-        return claude_code_prompter({"entrypoint": entrypoint, "entrypointInherited": is_nested})
-    if not transcript or not os.path.isfile(transcript):
-        return "user"
-    with open(transcript, "rb") as file:
-        if harness == "codex":
-            first = next(_newest_first([file.readline(TAIL)], b'"session_meta"'), {})
-            return codex_prompter(first.get("payload"))
-        lines = file.readlines(1 << 20)
-    return claude_code_prompter(next(_newest_first(lines, b'"entrypoint"'), {}))
-
-
-def mark_forget(
-    workspace: str, agent: str | None, user: str | None, repository: str | None
-) -> None:
-    """The node's side: tell the hooks, if any are in use, that an assistant has called `forget`.
-
-    The node does not know the session, so a hook relies on this only while its transcript lags.
-    """
-    mark = _forget_mark(workspace, agent, user, repository)
-    now = time.time_ns()
-    if os.path.isdir(os.path.dirname(mark)):
-        with open(os.open(mark, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-            file.write(json.dumps({"agent_id": agent, "user_id": user}).encode())  # for erasures
-        os.utime(mark, ns=(now, now))  # the file system's own clock is coarser
-
-
-def _forget_mark(workspace: str, *caller: str | None) -> str:
-    return os.path.join(workspace, FOLDER, f"forget.{_checksum(json.dumps(caller)):08x}")
-
-
-def _newest_first(lines: list[bytes], *wanted: bytes) -> Iterator[dict[str, Any]]:
-    """The objects in those lines of a transcript that contain a `wanted` text."""
-    for raw in reversed(lines):
-        if any(each in raw for each in wanted):
-            try:
-                line = json.loads(raw)
-            except ValueError:  # the first line may be cut, and the last one unfinished
-                continue
-            if isinstance(line, dict):
-                yield line
+    def _node_has_forgotten(self) -> bool:
+        owner = self._owner["agent_id"], self._owner["user_id"]
+        since_ms = self.exchange_ms
+        return since_ms is not None and forgetting.is_marked_after(
+            self._workspace, *owner, since_ms
+        )
 
 
 def _checksum(text: str) -> int:

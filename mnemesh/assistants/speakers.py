@@ -1,15 +1,25 @@
-"""Who said what in Claude Code and Codex, for hooks and for imports of transcripts.
+"""Finds what a person has written in a prompt of Claude Code or Codex.
 
 Both programs send much in the user's name that no person wrote: reminders, the results of
 subagents, the output of commands. Stored as the user's words, it would come back as their wishes.
 The same holds for the prompts of a headless session, into which anybody's text may be piped.
-Tool calls and their results are never stored; they are large, and often contain files and secrets.
 """
 
 from __future__ import annotations
 
+import json
 import re
 
+from mnemesh.assistants.steps import (
+    ASSISTANT,
+    DIALOG,
+    PROMPT,
+    Step,
+    as_object,
+    joined,
+    objects_in,
+    question_and_answer,
+)
 from mnemesh.scrub import scrub
 
 TYPE_CHECKING = False
@@ -20,11 +30,6 @@ SCRIPT = "script"
 """The speaker of the prompts of a headless session."""
 _HEADLESS = ("sdk", "mcp", "claude-code-github-action")
 """How the entry points of Claude Code begin at which a program gives the prompts."""
-_FORGET_TOOL = r"(?:.*(?:__|[./]))?forget"
-_FORGET_COMMAND = (
-    r"""(?:^|[\n;&|(/]|\b(?:run|uvx|-m) |\b(?:cmd|command)"?: ?"|", ?")\s*"""
-    r"mnemesh (?:session )?(?:forget|delete) (?!-h\b|.*--(?:help|dry-run))"
-)
 _INSERTED = (
     r"(?s)(?<!`)<(system[-_][a-z_-]+|local-command-[a-z]+|command-message|bash-(?:input|std[a-z]+)"
     r"|ide_[a-z_]+|[a-z_-]+[-_]notification|(?:teammate|agent|cross-session)-message"
@@ -36,26 +41,19 @@ _SENT_BY_PROGRAM = (
     *("[Request interrupted by user", "[SYSTEM NOTIFICATION", "Stop hook feedback:"),
     *("This session is being continued from a previous conversation", "# AGENTS.md instructions"),
     *("Another language model started to solve this problem", "<skill>", "<image", "</image"),
+    *("Full transcript available at: ", "Read the output file to retrieve the result: "),
 )
-_NARRATION = (
-    r"(?i)(?:(?:ok(?:ay)?|good|great|perfect|now|next|first|then)\W+)*"
-    r"(?:let me|let['’]s|i['’]ll|i will|i['’]m going to) (?:now |first |also )?"
-    r"(?:read|look|check|run|search|open|see|start|find|try|verify|examine|inspect|take a look)\b"
-    r"(?:(?![.:;] )[^\n]){0,120}"
+_BARE_COMMAND = (
+    r"[/$][a-z][\w:-]*|Implement the plan\.|Read the approved plan at .+ and implement it\."
 )
-"""A message that only announces the next tool call."""
-
-
-class Message:
-    """What may be stored of a line of a transcript."""
-
-    def __init__(self, who: str, text: str, *, is_queued: bool = False) -> None:
-        self.who = who
-        """`user` only for a person; the prompts of a subagent come from the `assistant`."""
-        self.text = text
-        """Empty if all of it was private."""
-        self.is_queued = is_queued
-        """Whether it was typed while the model worked, and so starts no new turn."""
+"""A command without arguments, and what Codex sends when a person accepts a plan."""
+_REQUEST_HEADING = r"(?m)^## My request(?: for Codex)?:[ \t]*$"
+"""Codex puts pasted files and the state of an editor above this heading."""
+_ANSWER_CARD = "<send_user_message_question_reply>"
+_APPROVED_PLAN = "Implement the following plan:\n"
+"""With this, Claude Code begins a new conversation when a person approves a plan."""
+_AFTER_PLAN = "\n\nIf you need specific details from before exiting plan mode"
+_PLAN_FEEDBACK = "\n\nUser feedback on this plan:"
 
 
 def cleaned(text: str | None) -> str:
@@ -63,8 +61,37 @@ def cleaned(text: str | None) -> str:
     return scrub((text or "").replace("\x00", "").encode(errors="replace").decode())
 
 
+def prompt_steps(parts: list[str], who: str) -> list[Step]:
+    """The steps of a message in the user's name; none if all of it is the program's."""
+    original = joined([*map(typed, parts)])
+    if not original:
+        return []
+    if original.startswith(_ANSWER_CARD):
+        cards = json_in(original.removeprefix(_ANSWER_CARD).rpartition("</")[0])
+        pairs = [(each.get("question"), each.get("answer")) for each in objects_in(cards)]
+        return [step for pair in pairs for step in question_and_answer(*pair, who)]
+    if original.startswith(_APPROVED_PLAN) and _AFTER_PLAN in original:
+        plan, _, rest = original.removeprefix(_APPROVED_PLAN).rpartition(_AFTER_PLAN)
+        feedback = rest.partition(_PLAN_FEEDBACK)[2]
+        return [Step(PROMPT), Step(DIALOG, plan, ASSISTANT, original), Step(DIALOG, feedback, who)]
+    text = original
+    if text.startswith("# "):
+        text = re.split(_REQUEST_HEADING, text, maxsplit=1)[-1].strip()
+    if len(text) < 500 and re.fullmatch(_BARE_COMMAND, text):
+        return [Step(PROMPT)]
+    return [Step(PROMPT, text, who, original)]
+
+
+def json_in(text: str | bytes) -> object:
+    """The value of a JSON text; None for any other text."""
+    try:
+        return json.loads(text)
+    except ValueError:
+        return None
+
+
 def typed(prompt: str) -> str:
-    """The part of a prompt that a person wrote."""
+    """A prompt without the elements and notices that a program has added."""
     if "<" in prompt:
         prompt = _without_insertions(prompt)
         prompt = re.sub(r"</command-name>\s*<command-args>", " ", prompt)
@@ -104,30 +131,6 @@ def summary_of(compaction: str) -> str:
     return (rest.rpartition("</summary>")[0] or rest if found else text).strip()
 
 
-def is_narration(text: str) -> bool:
-    """Whether an assistant's message only says what it will do next."""
-    return re.fullmatch(_NARRATION, text) is not None
-
-
-def asks_to_forget(answer: str) -> bool:
-    """Whether an assistant's answer asks for consent before it forgets something."""
-    verb = r"\b(?:forg[eo]t|delet|remov|eras|lösch|vergess|supprim|oubli|borr|elimin|olvid)"
-    end = answer[-300:].lower()
-    return ("?" in end or "confirm" in end) and re.search(verb, end) is not None
-
-
-def calls_forget(line: dict[str, Any]) -> bool:
-    """Whether the assistant forgets memories in a line of a transcript, by tool or by command."""
-    content = _object(line.get("message")).get("content")
-    for call in map(_object, content if isinstance(content, list) else [line.get("payload")]):
-        if call.get("type") in ("tool_use", "function_call"):
-            command = _object(call.get("input")).get("command") or call.get("arguments")
-            is_tool = re.fullmatch(_FORGET_TOOL, str(call.get("name")))
-            if is_tool or re.search(_FORGET_COMMAND, str(command)):
-                return True
-    return False
-
-
 def claude_code_prompter(session: dict[str, Any]) -> str:
     """Who gives the prompts of a session, by a line of its transcript.
 
@@ -141,75 +144,7 @@ def claude_code_prompter(session: dict[str, Any]) -> str:
 
 def codex_prompter(session: object) -> str:
     """Who gives the prompts of a session, by the payload of its `session_meta`."""
-    source = _object(session).get("source")
-    if "subagent" in _object(source):
-        return "assistant"
+    source = as_object(session).get("source")
+    if "subagent" in as_object(source):
+        return ASSISTANT
     return SCRIPT if source in ("exec", "mcp") else "user"
-
-
-def claude_code_message(line: dict[str, Any]) -> Message | None:
-    """The message in a line of `~/.claude/projects/PROJECT/SESSION.jsonl`, if it has one."""
-    role = line.get("type")
-    body = line.get("attachment") or line.get("message")
-    if not isinstance(body, dict):
-        return None
-    is_queued = role == "attachment" and body.get("type") == "queued_command"
-    if is_queued and body.get("commandMode", "prompt") == "prompt":
-        role = "user"
-        parts = _texts(body.get("prompt"))
-    elif role in ("user", "assistant") and body.get("model") != "<synthetic>":
-        parts = _texts(body.get("content"))
-    else:
-        return None
-    flags = ("isMeta", "isCompactSummary", "isApiErrorMessage")
-    if any(each.get(flag) for each in (line, body) for flag in flags):
-        return None
-    if role == "user":
-        origin = line.get("origin") or body.get("origin")
-        kind = origin.get("kind") if isinstance(origin, dict) else None
-        if kind not in (None, "human", "user") or line.get("promptSource") == "system":
-            return None
-        role = claude_code_prompter(line)
-        parts = [*map(typed, parts)]
-    who = "assistant" if line.get("isSidechain") else str(role)
-    return _message(who, parts, is_queued=is_queued)
-
-
-def codex_message(line: dict[str, Any], prompter: str = "user") -> Message | None:
-    """The message in a line of `~/.codex/sessions/YEAR/MONTH/DAY/rollout-*.jsonl`, if it has one.
-
-    Messages are `response_item` events; `event_msg` events repeat them for the display. Early
-    versions wrote the items without a wrapper.
-    """
-    item = _object(line.get("payload")) or line
-    role = item.get("role")
-    content = item.get("content")
-    if line.get("type") not in ("response_item", "message") or role not in ("user", "assistant"):
-        return None
-    if _object(line.get("metadata")).get("compaction_output"):
-        return None
-    if role == "assistant":
-        return _message("assistant", _texts(content))
-    parts = content if isinstance(content, list) else [content]
-    about = _object(item.get("internal_chat_message_metadata_passthrough"))
-    sources = about.get("content_item_metadata")
-    if isinstance(sources, list) and len(sources) == len(parts):
-        kinds = (_object(_object(each).get("provenance")).get("type") for each in sources)
-        parts = [part for part, kind in zip(parts, kinds, strict=True) if kind in (None, "user")]
-    return _message(prompter, [*map(typed, _texts(parts))])
-
-
-def _message(who: str, parts: list[str], *, is_queued: bool = False) -> Message | None:
-    text = "\n\n".join(part for part in parts if part.strip())
-    return Message(who, scrub(text), is_queued=is_queued) if text else None
-
-
-def _texts(content: object) -> list[str]:
-    """The texts of a message; images, reasoning, tool calls and their results have none."""
-    parts = content if isinstance(content, list) else [content]
-    texts = (part.get("text") if isinstance(part, dict) else part for part in parts)
-    return [text for text in texts if isinstance(text, str)]
-
-
-def _object(value: object) -> dict[str, Any]:
-    return value if isinstance(value, dict) else {}

@@ -1,6 +1,7 @@
 """Places messages that are recognised by their text and their time, as the events of a log are.
 
 Their order and their neighbours decide nothing, so a call may have any part of a conversation.
+The times must be equal, except for a coding assistant, whose hook and transcript differ a little.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from node.memory.writing.remember import Turn
 from node.sessions.conversation import Fate, Message
 from node.sessions.history import Continuation
 from node.sessions.stored_history import Comparison
+from node.sessions.transcript_matching import CODING_ASSISTANTS, SLACK_MS
 from storage.errors import InvalidInput
 from storage.identity import clock
 from storage.model import EPOCH, LAST_POSITION, to_ms
@@ -42,6 +44,7 @@ async def place(
     key: SessionKey,
     draft: Draft,
     given: Sequence[Message],
+    harness: str | None,
     *,
     imported: bool,
 ) -> Comparison:
@@ -52,27 +55,30 @@ async def place(
     if erased_stamp is not None and draft.seen is not None and erased_stamp >= draft.seen:
         raise late_writes.late_write(context, erased_stamp)
 
-    # One stored turn accounts for one message, since two can be equal even in their time.
-    earlier: dict[tuple[bytes | None, int | None], list[Fate]] = defaultdict(list)
+    slack_ms = SLACK_MS if harness in CODING_ASSISTANTS else 0
+    earlier: dict[bytes | None, list[tuple[int, Fate]]] = defaultdict(list)
     if times := [each.said_ms for each in given if each.said_ms is not None]:
-        since = EPOCH + timedelta(milliseconds=min(times))
-        until = EPOCH + timedelta(milliseconds=max(times) + 1)
-        stored = await sessions.dated(tx, key, since, until, context.now())
-        for digest, said_at, is_removed in stored:
-            earlier[digest, to_ms(said_at)].append("forgotten" if is_removed else "known")
+        since = EPOCH + timedelta(milliseconds=min(times) - slack_ms)
+        until = EPOCH + timedelta(milliseconds=max(times) + slack_ms + 1)
+        for turn in await sessions.given_turns(tx, key, context.now(), since, until):
+            fate: Fate = "forgotten" if turn.is_removed else "known"
+            earlier[turn.digest].append((to_ms(turn.said_at), fate))
     if has_forgotten:
         digests = {marks.turn(key.key, each.text): each.text for each in given}
         for mark, _, forgotten_said_at, _ in await removal_marks.forgotten_turns(
             tx, session_mark, key.project_id, range(LAST_POSITION), list(digests)
         ):
             if forgotten_said_at is not None:
-                earlier[digests.get(mark), to_ms(forgotten_said_at)].append("forgotten")
+                earlier[digests.get(mark)].append((to_ms(forgotten_said_at), "forgotten"))
 
     erased_ms = None if erased_stamp is None or imported else clock.millis(erased_stamp)
     fates: list[Fate] = []
     for message in given:
-        if unclaimed := earlier[message.text, message.said_ms]:
-            fates.append(unclaimed.pop(0))
+        unclaimed = earlier[message.text]
+        near = [each for each in unclaimed if abs(each[0] - (message.said_ms or 0)) <= slack_ms]
+        if near:
+            unclaimed.remove(near[0])  # two messages can be equal even in their time
+            fates.append(near[0][1])
         elif erased_ms is not None and (message.said_ms or 0) <= erased_ms:
             fates.append("erased")
         else:

@@ -80,6 +80,8 @@ class Event(Owned, frozen=True):
     repository: str | None = None
     since_ms: int = 0
     """A `retract` forgets what the session has stored since this time."""
+    said_ms: int | None = None
+    """The time of a turn in the transcript, if the hook has read it there."""
 
 
 class Spool:
@@ -218,8 +220,10 @@ class Spool:
                 metadata=event.repository and metadata_text({REPOSITORY: event.repository}),
                 actor=event.harness,
             )
+            if event.said_ms is not None:
+                at = min(at, EPOCH + timedelta(milliseconds=max(event.said_ms, 0)))
             turns = [Turn(event.kind, event.kind, piece, at) for piece in pieces(event.text)]
-            await store.append(key, draft, turns, harness=event.harness)
+            await store.append(key, draft, turns, by_time=True, harness=event.harness)
 
 
 def owner(agents: AgentDirectory, event: Owned, own_agent: str) -> AgentProfile:

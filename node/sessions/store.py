@@ -58,10 +58,15 @@ class Appended(msgspec.Struct, frozen=True):
 
 def session_key(agent: AgentProfile, key: str) -> SessionKey:
     """The identity of an agent's session. Raises InvalidInput for a blank or long key."""
+    return SessionKey(agent.id, agent.project_id, agent.user_id, session_name(key))
+
+
+def session_name(key: str) -> str:
+    """A session's key as it is stored. Raises InvalidInput for a blank or long one."""
     label = normal_label(key, "session")
     if not 1 <= len(label) <= MAX_LABEL:
         raise InvalidInput(f"session must have 1 to {MAX_LABEL} characters")
-    return SessionKey(agent.id, agent.project_id, agent.user_id, label)
+    return label
 
 
 def summary_source(key: str) -> str:
@@ -81,10 +86,13 @@ class Sessions:
         """Recent rows by the hash of their key, without anything that names a user."""
         self._endings = Endings()
         self._commits = TurnCommits(context)
+        self.importing = trio.Lock()
+        """Held while a transcript is imported, since its forks have some of the same turns."""
         self.on_end: list[Callable[[Session], Awaitable[None]]] = []
         """Called each time that an open session has ended."""
 
-    def _lock(self, key: SessionKey) -> trio.Lock:
+    def lock(self, key: SessionKey) -> trio.Lock:
+        """Held while turns are placed in a session, and while it ends."""
         return self._locks.setdefault(SessionKey(*key.identity), trio.Lock())
 
     async def get(self, key: SessionKey) -> Session:
@@ -189,7 +197,7 @@ class Sessions:
         given = [message_of(turn) for turn in turns]
         at = (turns[-1].created_at if turns else None) or context.now()
         activity = Activity(key, at, _harness_name(harness), 0)
-        async with self._lock(key):
+        async with self.lock(key):
             done = None
             is_history = not (only_new or by_time)
             guess = self._endings.take_guess(key, given, position) if is_history else None
@@ -203,7 +211,7 @@ class Sessions:
                     )
                 elif by_time:
                     found = await context.db.read(
-                        dated_turns.place, context, key, draft, given, imported=imported
+                        dated_turns.place, context, key, draft, given, harness, imported=imported
                     )
                 else:
                     found = await context.db.read(
@@ -219,6 +227,19 @@ class Sessions:
                     self._endings.note(key, done.session.next_position, given[-1])
         done.fates["erased"] += erased
         return done
+
+    async def add_at_end(
+        self, key: SessionKey, draft: Draft, turns: Sequence[Turn], harness: str
+    ) -> Sequence[Memory]:
+        """Store turns that the caller has found to be new while it holds the session's `lock`."""
+        if not turns:
+            return ()
+        end = await self._context.db.read(sessions.next_position, key)
+        activity = Activity(key, turns[-1].created_at or self._context.now(), harness, 0)
+        draft = replace(draft, sequence=key.key, abandons=True)
+        all_new = Comparison(end, Continuation(["new"] * len(turns), 0, end))
+        done = await self._append_as_compared(activity, draft, turns, all_new)
+        return () if done is None else done.turns
 
     async def _append_as_guessed(
         self, activity: Activity, draft: Draft, turns: Sequence[Turn], guess: Guess
@@ -345,7 +366,7 @@ class Sessions:
         Ending it again changes nothing. Raises NotFound.
         """
         context = self._context
-        async with self._lock(key):
+        async with self.lock(key):
             session = await self.get(key)
             if session.ended_at is not None:
                 return session
@@ -371,7 +392,7 @@ class Sessions:
 
         Raises NotFound.
         """
-        async with self._lock(key):
+        async with self.lock(key):
             session = await self.get(key)
             filters = Filters(sequence=key.key)
             count = await forget_matching(self._context, agent, filters, actor=actor)

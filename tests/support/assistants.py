@@ -4,6 +4,8 @@ Each line of a recording is a hook's event or a line of a transcript, in the ord
 appeared. Transcripts are reduced to their conversation and a few other lines, and the programs' own
 prompts are cut. The sessions take place in `bank`, in `shop`, and in its worktree `shop-fix`.
 They were recorded headless, and are replayed as those of a person unless `headless` is given.
+
+The interactive recordings, with dialogs and forks, are written by `ops/dev conformance assistants`.
 """
 
 from __future__ import annotations
@@ -56,3 +58,25 @@ def replay(harness: str, root: Path, *, headless: bool = False) -> Iterator[dict
         else:
             with (root / "transcripts" / step["file"]).open("a") as file:
                 print(json.dumps(step["line"]), file=file)
+
+
+def replay_interactive(harness: str, root: Path) -> Iterator[dict[str, Any]]:
+    """As `replay`. A `Stop` comes once the lines that its hook would wait for are written."""
+    make_repository(root / "shop", "https://example.com/acme/shop.git")
+    recording = Path(__file__).with_name("recordings") / f"{harness}-interactive.jsonl"
+    stop = None
+    for text in recording.read_text(encoding="utf-8").splitlines():
+        step = json.loads(text.replace("ROOT", str(root)))
+        if "line" in step:
+            transcript = root / "transcripts" / step["file"]
+            transcript.parent.mkdir(parents=True, exist_ok=True)
+            with transcript.open("a") as file:
+                print(json.dumps(step["line"]), file=file)
+            continue
+        if stop is not None:
+            yield stop
+        stop = step["event"] if step["event"]["hook_event_name"] == "Stop" else None
+        if stop is None:
+            yield step["event"]
+    if stop is not None:
+        yield stop

@@ -22,6 +22,8 @@ from node.importing.sources import Entry, ImportFault, ImportItem, SkippedFile
 BATCH_ITEMS: Final = 200
 """Items per request: the number that the node stores in one commit."""
 BATCH_BYTES: Final = 1 << 20
+CONVERSATION_GROWTH: Final = 14
+"""How many times as large a batch may get; a request may have 16 MiB."""
 IN_FLIGHT: Final = 2
 """Concurrent requests: the node stores one while the next is in transit."""
 SHOWN: Final = 20
@@ -267,16 +269,24 @@ class ImportRun:
 
 
 def batches(items: Iterable[ImportItem | ImportFault]) -> Iterator[Batch]:
-    """Batches of up to 200 items and 1 MiB of JSON, in order."""
+    """Batches of up to 200 items and 1 MiB of JSON, in order.
+
+    The node compares a coding assistant's conversation as a whole, so a batch grows to hold one.
+    """
     batch: Batch = []
     size = 0
+    previous = None
     for item in items:
-        length = len(json.dumps(item.body)) if isinstance(item, ImportItem) else 0
-        if batch and (len(batch) == BATCH_ITEMS or size + length > BATCH_BYTES):
+        body = item.body if isinstance(item, ImportItem) else {}
+        length = len(json.dumps(body))
+        session = body.get("transcript", {}).get("session")
+        growth = CONVERSATION_GROWTH if session is not None and session == previous else 1
+        if batch and (len(batch) >= BATCH_ITEMS * growth or size + length > BATCH_BYTES * growth):
             yield batch
             batch = []
             size = 0
         batch.append(item)
         size += length
+        previous = session
     if batch:
         yield batch

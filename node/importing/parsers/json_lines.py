@@ -32,9 +32,11 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     transcript = kind and kind.Transcript(file)
     for at, value in chain(head, lines):
         if transcript and isinstance(value, dict):
-            yield from transcript.read(value, at)
+            transcript.read(value, at)
         else:
             yield from read_value(value, at, file)
+    if transcript:
+        yield from transcript.pieces()
 
 
 def _parsed(lines: Iterable[tuple[int, str | TextError]]) -> Iterator[tuple[str, Any]]:

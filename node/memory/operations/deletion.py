@@ -10,6 +10,7 @@ import msgspec
 from msgspec import UNSET
 from pydantic import Field
 
+from mnemesh.assistants.forgetting import mark_for_hooks
 from node.access.authority import authorize
 from node.access.tokens import Permission
 from node.api.inputs import (
@@ -153,6 +154,7 @@ async def delete(call: Call, given: DeletionInput) -> Deletion:
     if given.query is not None or given.filters is not None:
         return await _delete_matching(call, agent, given, soft_delete_matching, with_deleted=False)
     ids = await _ids(call, agent, given)
+    _tell_hooks(call, agent)
     deleted_now = await soft_delete(
         call.services.writing, agent, ids, actor=call.credential.actor, reason=given.reason
     )
@@ -183,6 +185,7 @@ async def forget(call: Call, given: DeletionInput) -> Deletion:
     if given.query is not None or given.filters is not None:
         return await _delete_matching(call, agent, given, forget_matching, with_deleted=True)
     ids = await _ids(call, agent, given)
+    _tell_hooks(call, agent)
     result = await forgetting.forget(
         call.services.writing, agent, ids, actor=call.credential.actor, reason=given.reason
     )
@@ -237,6 +240,7 @@ async def _delete_matching(
         of_users = await _count_left_out(call, agent, wanted, with_deleted=with_deleted)
         return MatchCount(count, dry_run=True, of_users=of_users)
     call.spend("batchForget")
+    _tell_hooks(call, agent)
     count = await remove(
         context,
         agent,
@@ -247,6 +251,15 @@ async def _delete_matching(
     )
     of_users = await _count_left_out(call, agent, wanted, with_deleted=with_deleted)
     return MatchCount(count, dry_run=False, of_users=of_users)
+
+
+def _tell_hooks(call: Call, agent: AgentProfile) -> None:
+    """Leave the mark by which the hooks of a coding assistant recognise a request to forget."""
+    services = call.services
+    is_default = agent.name == services.reloader.current.agent.name  # hooks need not name it
+    with services.local.health.attempt("forget mark"):
+        for name in (agent.name, None) if is_default else (agent.name,):
+            mark_for_hooks(str(services.workspace.root), name, agent.user_id)
 
 
 async def _count_left_out(

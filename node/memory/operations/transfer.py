@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -53,6 +54,7 @@ from node.memory.writing.drafts import Draft
 from node.memory.writing.quotas import MAX_SCOPES, Usages
 from node.memory.writing.remember import check_drafts, remember_batch, turn_source
 from node.memory.writing.writer import RememberResult
+from node.sessions import transcript_import
 from node.sessions.operations.exported import (
     ExportedSession,
     ImportedSession,
@@ -60,8 +62,10 @@ from node.sessions.operations.exported import (
     restore,
     sessions_of,
 )
-from node.sessions.store import summary_source
+from node.sessions.store import session_name, summary_source
+from node.sessions.transcript_import import Part, Transcript
 from node.workers.policy.rules import Policy
+from storage.content import check_text
 from storage.errors import (
     Conflict,
     ContentSuppressed,
@@ -70,6 +74,7 @@ from storage.errors import (
     NotFound,
     ScopeErased,
     Tombstoned,
+    Unavailable,
 )
 from storage.model import (
     AgentProfile,
@@ -122,6 +127,19 @@ OF_USERS: Final = frozenset({"version", "former_ids", "corrects", "corrected_by"
 
 
 @dataclass(slots=True, kw_only=True)
+class TranscriptPlace(Input):
+    """The session of a turn from a coding assistant's transcript, as its hooks name it.
+
+    Send all turns of a session in one request, in their order. Those that it has never had are
+    added to it. `part` is `prompt` for the first turn of each exchange.
+    """
+
+    harness: Literal["claude-code", "codex"]
+    session: Name
+    part: Part = "other"
+
+
+@dataclass(slots=True, kw_only=True)
 class ImportLine(MemoryInput):
     """A memory to store, or a line of an export, which has an `id`.
 
@@ -156,6 +174,7 @@ class ImportLine(MemoryInput):
     # The next two apply to a line with `previous_source_ids`, which comes from a file.
     file_tags: list[Label] | None = None  # the first of `tags`; removed when the file drops them
     restore: bool = False  # store it although its text was forgotten
+    transcript: TranscriptPlace | None = None
 
 
 def _without_read_only(value: object) -> object:
@@ -372,7 +391,8 @@ async def import_memories(call: Call, given: ImportInput) -> ImportReport:
     """Store one memory per line; each line has its own result."""
     if not given.lines:
         raise InvalidInput("the body has no lines")
-    outcomes = await _in_batches(call, given.lines, partial(_store, call))
+    store_turns = partial(transcript_import.store, call.services.writing, call.services.sessions)
+    outcomes = await _by_kind(call, given.lines, partial(_store, call), store_turns)
     count_deduped(call, list(outcomes.values()))
     accepted = [
         (done, line)
@@ -418,6 +438,17 @@ async def _check(call: Call, usages: Usages, drafts: list[Draft]) -> list[Outcom
     plan = await _plan(call, drafts)
     plan.drafts.update({at: each.as_stored() for at, each in plan.earlier.items()})
     return await plan.outcomes(partial(check_drafts, call.services.writing, usages=usages))
+
+
+async def _check_transcript(call: Call, usages: Usages, transcript: Transcript) -> list[Outcome]:
+    context = call.services.writing
+    outcomes = await transcript_import.known_turns(context, transcript)
+    new = [at for at in range(len(transcript.drafts)) if at not in outcomes]
+    for first in range(0, len(new), BATCH_LINES):
+        batch = new[first : first + BATCH_LINES]
+        drafts = [transcript.drafts[at] for at in batch]
+        outcomes |= zip(batch, await check_drafts(context, drafts, usages=usages), strict=True)
+    return [outcomes[at] for at in range(len(transcript.drafts))]
 
 
 async def _plan(call: Call, drafts: list[Draft]) -> ImportPlan:
@@ -472,7 +503,8 @@ async def check_import(call: Call, given: CheckImportInput) -> CheckedImport:
         {Scope(ScopeKind(each.kind), each.id): (each.memories, each.bytes) for each in given.usage}
     )
     store = partial(_check, call, usages)
-    outcomes = await _in_batches(call, dict(enumerate(given.lines)), store)
+    check_turns = partial(_check_transcript, call, usages)
+    outcomes = await _by_kind(call, dict(enumerate(given.lines)), store, check_turns)
     usage = [
         QuotaUsage(scope.kind.value, id_text(scope.id), count, size)
         for scope, (count, size) in usages.amounts().items()
@@ -489,6 +521,44 @@ def _checked_line(call: Call, policy: Policy, outcome: Outcome) -> CheckedLine |
         past_ttl = _past_ttl(call, policy, outcome.memory)
         return CheckedLine(200, outcome.deduped, [*outcome.merged] or UNSET, memory_id, past_ttl)
     return failed_item(outcome)
+
+
+async def _by_kind(
+    call: Call,
+    lines: Mapping[int, ImportLine | InvalidInput],
+    store: Callable[[list[Draft]], Awaitable[Sequence[Outcome]]],
+    store_turns: Callable[[Transcript], Awaitable[Sequence[Outcome]]],
+) -> dict[int, Outcome]:
+    """The outcomes by line number, in input order. Each transcript goes to `store_turns` whole."""
+    others: dict[int, ImportLine | InvalidInput] = {}
+    outcomes: dict[int, Outcome] = {}
+    sessions: dict[tuple[SessionKey, str], dict[int, tuple[Draft, Part]]] = defaultdict(dict)
+    for number, line in lines.items():
+        if not isinstance(line, ImportLine) or line.transcript is None:
+            others[number] = line
+            continue
+        try:
+            draft = _draft(call, line)
+            check_text(draft.content, "content")
+            name = session_name(line.transcript.session)
+        except MnemeshError as error:
+            outcomes[number] = error
+        else:
+            key = SessionKey(draft.agent_id, draft.project_id, draft.user_id, name)
+            sessions[key, line.transcript.harness][number] = draft, line.transcript.part
+    for (key, harness), turns in sessions.items():
+        call.authority.check(call.credential)  # raises when it was revoked meanwhile
+        drafts = [draft for draft, _ in turns.values()]
+        parts = [part for _, part in turns.values()]
+        try:
+            done = await store_turns(Transcript(key, harness, drafts, parts))
+        except Unavailable:
+            raise
+        except MnemeshError as error:
+            done = [error] * len(turns)
+        outcomes |= zip(turns, done, strict=True)
+    outcomes |= await _in_batches(call, others, store)
+    return {number: outcomes[number] for number in lines}
 
 
 async def _in_batches(

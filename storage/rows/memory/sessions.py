@@ -309,12 +309,34 @@ async def fingerprints(tx: Tx, key: SessionKey, unread: range, now: datetime) ->
     return [Fingerprint(*row) for row in rows]
 
 
-async def dated(
-    tx: Tx, key: SessionKey, since: datetime, until: datetime, now: datetime
-) -> list[tuple[bytes, datetime, bool]]:
-    """The digest and the time of each turn of a period, and whether it was removed."""
-    rows = await tx.fetch(SQL.dated, **_named(key), since=since, until=until, now=now)
-    return [(digest, said_at, is_removed) for digest, said_at, is_removed in rows]
+class GivenTurn(NamedTuple):
+    """A turn with the digest of its text as it was sent."""
+
+    id: MemoryId
+    who: str | None
+    digest: bytes
+    said_at: datetime
+    is_removed: bool
+
+
+async def given_turns(
+    tx: Tx,
+    key: SessionKey,
+    now: datetime,
+    since: datetime | None = None,
+    until: datetime | None = None,
+) -> list[GivenTurn]:
+    """All turns by time, or those that were given a time within a period."""
+    rows = await tx.fetch(SQL.given_turns, **_named(key), since=since, until=until, now=now)
+    return [GivenTurn(*row) for row in rows]
+
+
+async def concurrent(
+    tx: Tx, key: SessionKey, harness: str, since: datetime, until: datetime
+) -> list[SessionKey]:
+    """The owner's other sessions of a program that were going on during a period."""
+    rows = await tx.fetch(SQL.concurrent, **_named(key), harness=harness, since=since, until=until)
+    return [SessionKey(key.agent_id, key.project_id, key.user_id, row["key"]) for row in rows]
 
 
 async def turns(tx: Tx, key: SessionKey, now: datetime, limit: int, first: int = 0) -> list[Memory]:

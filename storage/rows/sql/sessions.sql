@@ -116,18 +116,26 @@ FROM (VALUES (0, :unread_from::integer - 1), (:unread_to::integer, 2147483647)) 
 ) turn
 WHERE is_removed OR NOT is_abandoned;
 
--- name: dated
--- The turns that were given a time within a period, also the abandoned and the deleted ones.
-SELECT substring(source_digest FOR 8), created_at, deleted_at IS NOT NULL OR coalesce(expires_at <= :now, false)
+-- name: given_turns
+-- The turns, also the abandoned and the deleted ones. With a period, only those that were given a time within it.
+SELECT id, who, substring(source_digest FOR 8), created_at, deleted_at IS NOT NULL OR coalesce(expires_at <= :now, false)
 FROM (
-    SELECT source_digest, dated, created_at, deleted_at, expires_at
+    SELECT id, who, position, source_digest, dated, created_at, deleted_at, expires_at
     FROM memories m
     WHERE sequence = :key AND position >= 0 AND agent_id = :agent_id
       AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
       AND source_type = 'turn' AND source_digest IS NOT NULL
     OFFSET 0
 ) turn
-WHERE dated AND created_at >= :since AND created_at < :until;
+WHERE :since::timestamptz IS NULL OR (dated AND created_at >= :since AND created_at < :until::timestamptz)
+ORDER BY created_at, position;
+
+-- name: concurrent
+-- The keys of an owner's other sessions of a program that were going on during a period.
+SELECT key FROM sessions
+WHERE agent_id = :agent_id AND project_id IS NOT DISTINCT FROM :project_id::bytea
+  AND user_id IS NOT DISTINCT FROM :user_id::text AND key <> :key AND harness = :harness
+  AND started_at <= :until AND active_at >= :since;
 
 -- name: endings
 -- For each session its next position, whether it has lost turns, and its turns from a position on, without the

@@ -201,11 +201,11 @@ def test_blank_answers_after_a_tool_s_pictures_are_no_loss() -> None:
     assert MISSING not in chatgpt(picture, {}, picture, {}).notes
 
 
-def test_the_transcript_of_a_subagent_has_only_one_side() -> None:
+def test_the_transcript_of_a_subagent_is_left_out_without_a_warning() -> None:
     said = (("user", ASKED), ("user", [{"type": "tool_result"}]), ("assistant", "It is."))
     about = {"sessionId": "s", "isSidechain": True}
     found = read_lines([about | {"type": who, "message": {"content": x}} for who, x in said])
-    assert found.field("who") == ["assistant", "assistant"]
+    assert found.texts == []
     assert MISSING not in found.notes
 
 

@@ -5,13 +5,10 @@ Early versions wrote the items without a wrapper, after a first line with the se
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import replace
 from typing import Any, Final
 
-from mnemesh.assistants.speakers import codex_message, codex_prompter
 from node.importing.parsers.assistants.coding_turns import CodingTurns
-from node.importing.parsers.piece import Piece, ReadResult, SourceFile
+from node.importing.parsers.piece import SourceFile
 
 _EVENTS: Final = ("session_meta", "response_item", "event_msg", "turn_context")
 
@@ -26,30 +23,23 @@ def _is_early_header(line: dict[str, Any]) -> bool:
     return line.keys() - {"git"} == {"id", "timestamp", "instructions"}
 
 
-class Transcript:
+class Transcript(CodingTurns):
     """Reads the lines of one file."""
 
     def __init__(self, file: SourceFile) -> None:
-        self._turns = CodingTurns(file)
+        super().__init__(file, "codex")
         self._session: dict[str, Any] = {}
 
-    def read(self, line: dict[str, Any], at: str) -> Iterator[ReadResult]:
-        """The message of a line, if it has one."""
+    def read(self, line: dict[str, Any], at: str) -> None:
+        """Take the next line."""
         payload = line.get("payload")
         item = payload if isinstance(payload, dict) else line
         if not self._session and (line.get("type") == "session_meta" or _is_early_header(line)):
             self._session = item
         if line.get("type") in ("session_meta", "turn_context"):
             git = item.get("git")
-            self._turns.enter(item.get("cwd"), isinstance(git, dict) and git.get("repository_url"))
-        message = codex_message(line, codex_prompter(self._session))
-        if message is None and item.get("role") in ("user", "assistant"):
-            self._turns.pass_over(item["role"], item)
-        elif item.get("type") == "agent_message":  # the display's copy proves there was an answer
-            self._turns.pass_over("assistant", item)
+            self.enter(item.get("cwd"), isinstance(git, dict) and git.get("repository_url"))
+        # The display's copy of a message proves that there was an answer.
+        role = "assistant" if item.get("type") == "agent_message" else item.get("role")
         time = line.get("timestamp") or self._session.get("timestamp")
-        found = self._turns.turn(message, time, at)
-        if isinstance(found, Piece) and self._session.get("id"):
-            found = replace(found, conversation=f"codex:{self._session['id']}")
-        if found is not None:
-            yield found
+        self.take(line, at, self._session.get("id"), time, role, item)

@@ -1,0 +1,95 @@
+"""Recognises a request to forget, which names the fact and so must not be stored.
+
+A transcript shows most such requests, by the call or by the node's reply. But a call can have any
+shape, such as a script or a subagent. So the node also leaves a mark whenever it forgets. The mark
+does not tell for which session, and therefore counts only for an exchange that hints at it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import time
+import zlib
+
+from mnemesh.assistants.steps import CALL, RESULT, Step
+
+FOLDER = os.path.join(".daemon", "hooks")
+CONSENT_WORDS = 8
+"""The longest prompt that counts as the reply to a question such as "Shall I delete it?"."""
+
+_TOOL = r"(?:\S*(?:__|[./]))?forget(?: |$)"
+_TOOL_IN_CODE = r"\btools\b[\w.\[\"']{0,60}mnemesh[\w.\[\]\"']{0,20}forget[\"'\]]*\("
+_COMMAND = (
+    r"""(?:\\n|[\n;&|(/]|\b(?:run|uvx|-m) |\b(?:cmd|command)"?: ?["'`]|", ?")\s*"""
+    r"mnemesh (?:session )?(?:forget|delete) (?!-h\b|.*--(?:help|dry-run))"
+)
+_REPLY = (
+    r"""(?m)^(?:\{\\?"forgotten\\?": ?\[\\?"|forgotten  )[0-9a-f]{8}-[0-9a-f]{4}-"""
+    r"|^[1-9]\d* forgotten, \d+ already"
+)
+"""What the node answers to `forget`, over MCP or HTTP and on the command line."""
+_FORGET = r"forg[eo]t|verg[ei]ss|oubli|olvid|dimentic|esque[cç]|забу|забы|忘"
+_REMOVE = r"delet|remov|eras|lösch|supprim|borr|elimin"
+
+
+def forgets(step: Step) -> bool:
+    """Whether a step shows that the assistant forgets memories."""
+    if step.kind == RESULT:
+        return "forgotten" in step.text and re.search(_REPLY, step.text) is not None
+    if step.kind != CALL:
+        return False
+    if re.match(_TOOL, step.text):
+        return True
+    is_edit = step.text.startswith(("Edit ", "MultiEdit ", "Write ", "apply_patch "))
+    has_code = "mnemesh" in step.text and not is_edit
+    return has_code and re.search(f"{_TOOL_IN_CODE}|{_COMMAND}", step.text) is not None
+
+
+def hints_at_forgetting(step: Step) -> bool:
+    """Whether a step could have to do with memories that the node forgets meanwhile."""
+    if step.kind == RESULT:
+        return "forgotten" in step.text
+    is_our_call = step.kind == CALL and re.search(r"mnemesh(?!__(?:recall|context))", step.text)
+    return bool(is_our_call) or speaks_of_forgetting(step.text)
+
+
+def speaks_of_forgetting(text: str) -> bool:
+    """Whether a text has a word for forgetting, or speaks of the assistant's memory."""
+    return re.search(rf"{_FORGET}|\byour memory|\bmemories", text.lower()) is not None
+
+
+def asks_to_forget(answer: str) -> bool:
+    """Whether an assistant's answer asks for consent before it forgets something."""
+    end = answer[-300:].lower()
+    is_question = "?" in end or "confirm" in end
+    return is_question and re.search(rf"\b(?:{_FORGET}|{_REMOVE})", end) is not None
+
+
+def may_be_consent(prompt: str) -> bool:
+    """Whether a prompt is short enough to be a mere yes."""
+    return len(prompt.split()) <= CONSENT_WORDS
+
+
+def mark_for_hooks(workspace: str, agent: str | None, user: str | None) -> None:
+    """The node's side: tell the hooks, if any are in use, that memories were forgotten now."""
+    path = _mark_path(workspace, agent, user)
+    if os.path.isdir(os.path.dirname(path)):
+        now = time.time_ns()
+        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            file.write(json.dumps({"agent_id": agent, "user_id": user}).encode())  # for erasures
+        os.utime(path, ns=(now, now))  # the file system's own clock is coarser
+
+
+def is_marked_after(workspace: str, agent: str | None, user: str | None, moment_ms: int) -> bool:
+    """Whether the node has forgotten memories of this agent and user since that moment."""
+    try:
+        return os.stat(_mark_path(workspace, agent, user)).st_mtime_ns // 1_000_000 > moment_ms
+    except FileNotFoundError:
+        return False
+
+
+def _mark_path(workspace: str, agent: str | None, user: str | None) -> str:
+    owner = zlib.crc32(json.dumps([agent, user]).encode())
+    return os.path.join(workspace, FOLDER, f"forget.{owner:08x}")

@@ -1,0 +1,124 @@
+"""Reads what was said in a transcript, for the hook and for imports alike.
+
+Tool calls and their results are never stored; they are large, and often contain files and secrets.
+Nor is narration, which is two thirds of what a model writes and is of no use to a later reader:
+
+    Let me read the config.                                       before a call: dropped
+    The pool has 5 connections, and the report holds them all.
+    Let me raise the limit.                                       before a call: kept, as a finding
+    Done.                                                         before a pause: kept
+"""
+
+from __future__ import annotations
+
+import re
+
+from mnemesh.assistants import claude_code, codex, forgetting
+from mnemesh.assistants.speakers import cleaned
+from mnemesh.assistants.steps import ASSISTANT, MESSAGE, PAUSE, PROMPT, Step
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+FINDING_CHARS = 60
+"""What a message before a call must say, apart from its lead-in, to count as a finding."""
+LEAD_IN_CHARS = 80
+"""A shorter sentence right before a call is taken for its lead-in, whatever its language."""
+_LEAD_IN = (
+    r"(?i)\b(?:let me|let['’]s|i(?:['’]ll| will|['’]m going to| (?:\w+ )?need to| should))\b"
+    r"|^(?:now|next|first)\b|^#+ |^\*\*.*\*\*$|[:：]$"
+)
+"""A sentence that announces a step, or a heading."""
+_SENTENCE_END = r"(?<=[.!?])\s+|(?<=[。！？])|\n"
+
+
+class Said:
+    """A turn of a transcript. `line` is the one that it comes from, and `place` the caller's."""
+
+    __slots__ = ("kind", "line", "original", "place", "text", "who")
+
+    def __init__(self, step: Step, line: dict[str, Any], place: Any) -> None:
+        self.kind = step.kind
+        self.who = step.who
+        self.text = cleaned(step.text).strip()
+        self.original = self.text if step.original == step.text else cleaned(step.original)
+        self.line = {name: line.get(name) for name in ("timestamp", "uuid")}
+        self.place = place
+
+
+class Exchange:
+    """A prompt, and all that follows until the next one."""
+
+    def __init__(self, prompt: str = "") -> None:
+        self.prompt = prompt
+        self.turns: list[Said] = []
+        self.forgets = False
+        """Whether the assistant has forgotten memories, which these turns are likely to name."""
+        self.may_forget = False
+        """Whether anything after the prompt hints at that. It takes the node's word to be sure."""
+        self.is_copy = False
+        """Whether a fork has taken it over from another conversation."""
+
+    @property
+    def awaits_consent(self) -> bool:
+        """Whether it ends with a question such as "Shall I delete it?"."""
+        last = self.turns[-1] if self.turns else None
+        return last is not None and last.who == ASSISTANT and forgetting.asks_to_forget(last.text)
+
+
+class Reader:
+    """Collects the exchanges of the lines that it is given."""
+
+    def __init__(self, harness: str) -> None:
+        self._lines = codex.Lines() if harness == "codex" else claude_code.Lines()
+        self.exchanges = [Exchange()]
+        self._last_message: Said | None = None
+        """The last turn, if it is the model's and the next step decides whether it stays."""
+
+    def read(self, line: dict[str, Any], place: Any = None) -> list[Step]:
+        """Take the next line, and return its steps."""
+        steps = self._lines.steps(line)
+        for step in steps:
+            self._take(step, line, place)
+        if claude_code.is_copy(line):
+            for exchange in self.exchanges:
+                exchange.is_copy = True
+        return steps
+
+    def _take(self, step: Step, line: dict[str, Any], place: Any) -> None:
+        exchange = self.exchanges[-1]
+        if step.kind == MESSAGE and not step.text.strip():
+            return
+        is_final = step.kind in (PROMPT, PAUSE)
+        if self._last_message and not (is_final or is_finding(self._last_message.text)):
+            exchange.turns.pop()
+        self._last_message = None
+        if step.kind == PROMPT:
+            exchange = Exchange(step.text)
+            self.exchanges.append(exchange)
+        elif step.kind != PAUSE:
+            exchange.forgets = exchange.forgets or forgetting.forgets(step)
+            exchange.may_forget = exchange.may_forget or forgetting.hints_at_forgetting(step)
+        if step.is_spoken and (said := Said(step, line, place)).text:
+            exchange.turns.append(said)
+            self._last_message = said if step.kind == MESSAGE else None
+
+    def to_store(self) -> list[Exchange]:
+        """The exchanges without a fork's copies, and without the requests to forget."""
+        kept: list[Exchange] = []
+        is_needed_for_forget = False
+        for exchange in reversed(self.exchanges):
+            is_request = exchange.forgets or (is_needed_for_forget and exchange.awaits_consent)
+            is_needed_for_forget = is_request and forgetting.may_be_consent(exchange.prompt)
+            if not (is_request or exchange.is_copy):
+                kept.append(exchange)
+        return kept[::-1]
+
+
+def is_finding(message: str) -> bool:
+    """Whether a message before a tool call says more than what the model will do next."""
+    sentences = [each.strip() for each in re.split(_SENTENCE_END, message) if each.strip()]
+    if sentences and len(sentences[-1]) < LEAD_IN_CHARS:
+        del sentences[-1]
+    return sum(len(each) for each in sentences if not re.search(_LEAD_IN, each)) >= FINDING_CHARS

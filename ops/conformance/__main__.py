@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from ops.conformance import a2a_suite, framework_suite, mcp_suite, session_suite, store_suite
+from ops.conformance.assistants import suite as assistant_suite
 from ops.mesh.nodes import NodeFailed
 
 DESCRIPTION: Final = """\
@@ -29,6 +30,9 @@ these passes it fails, too.
   adapters [FRAMEWORK ...] [--matrix]
              our own tests in tests/frameworks: each adapter with the newest release of its
              framework and a scripted model, on two nodes; by default with all frameworks
+  assistants [claude-code|codex]
+             the current Claude Code and Codex with the hooks and a scripted model; needs
+             root, npm, tmux and iproute2; MNEMESH_RECORD=1 rewrites the tests' recordings
 """
 SUITES: Final[Mapping[str, Callable[..., int]]] = {
     "mcp": mcp_suite.run_suite,
@@ -36,6 +40,7 @@ SUITES: Final[Mapping[str, Callable[..., int]]] = {
     "langgraph": store_suite.run_suite,
     "openai": session_suite.run_suite,
     "adapters": framework_suite.run_suite,
+    "assistants": assistant_suite.run_suite,
 }
 
 
@@ -47,7 +52,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("suite", choices=[*SUITES])
-    parser.add_argument("words", nargs="*", metavar="KIT or FRAMEWORK")
+    parser.add_argument("words", nargs="*", metavar="KIT, FRAMEWORK or ASSISTANT")
     parser.add_argument(
         "--matrix",
         action="store_true",
@@ -61,6 +66,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         run = partial(run, names=chosen.words, matrix=chosen.matrix)
     elif chosen.matrix:
         parser.error("only adapters has a matrix")
+    elif chosen.suite == "assistants":
+        if not {*chosen.words} <= {*assistant_suite.ASSISTANTS}:
+            parser.error(f"the assistants are {', '.join(assistant_suite.ASSISTANTS)}")
+        run = partial(run, names=chosen.words)
     elif chosen.suite == "a2a" and len(chosen.words) == 1:
         run = partial(run, kit=Path(chosen.words[0]))
     elif chosen.suite == "a2a" or chosen.words:

@@ -1,0 +1,1 @@
+"""The real Claude Code and Codex, with the hooks of mnemesh and a scripted model."""

@@ -27,8 +27,9 @@ CONVERSATION: Final = {
     *("function_call", "function_call_output", "custom_tool_call", "custom_tool_call_output"),
     *("compacted", "turn_aborted"),
 }
-"""The kinds of lines that are kept. Of the others, only the first in each transcript of SAMPLED."""
+"""The kinds of lines that are kept."""
 SAMPLED: Final = {"hook_additional_context", "developer", "turn_context", "task_complete"}
+"""Of these kinds, only the first line in each transcript is kept."""
 NOISE: Final = {
     # Claude Code
     *("usage", "requestRef", "requestedModel", "promptCacheRequested", "perTurnEffort", "effort"),

@@ -6,9 +6,12 @@ import shlex
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Final
 
-from ops.conformance.assistants.waiting import DEADLINE_S, Stuck
+from ops.conformance.assistants.waiting import Stuck
 from ops.network.namespaces import Namespace
+
+COMMAND_DEADLINE_S: Final = 180
 
 
 class Sandbox:
@@ -41,17 +44,20 @@ class Sandbox:
 
     def run(self, *command: str) -> str:
         """Run a command in the repository; returns its output. Raises Stuck if it fails."""
-        with self.network.entered():
-            done = subprocess.run(
-                command,
-                cwd=self.repository,
-                env=self.environment,
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                timeout=2 * DEADLINE_S,
-                check=False,
-            )
+        try:
+            with self.network.entered():
+                done = subprocess.run(
+                    command,
+                    cwd=self.repository,
+                    env=self.environment,
+                    stdin=subprocess.DEVNULL,
+                    capture_output=True,
+                    text=True,
+                    timeout=COMMAND_DEADLINE_S,
+                    check=False,
+                )
+        except subprocess.TimeoutExpired as error:
+            raise Stuck(f"waited {COMMAND_DEADLINE_S} s for `{shlex.join(command)}`") from error
         if done.returncode:
             said = done.stdout + done.stderr
             raise Stuck(f"`{shlex.join(command)}` ended with {done.returncode}:\n{said}")

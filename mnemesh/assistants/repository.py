@@ -2,9 +2,9 @@
 
 Git's files are read directly: running `git` would cost the hook more time, and it may be missing.
 
-Memories carry the name of their repository, so a name must not change. A repository that began
-without a remote keeps its name in its git folder, which moves with it. A register in the user's
-state folder passes that name on to later clones, and keeps it from the next folder at the old path.
+Memories carry the name of their repository, so a name must not change. A repository keeps its first
+name in its git folder, which moves with it and outlasts its remotes. A register in the user's state
+folder passes that name on to later clones, and keeps it from the next folder at the old path.
 
 The name is stored as metadata, so it reaches peers and exports like any other key.
 """
@@ -29,7 +29,7 @@ def repository(folder: str, *, keep: bool = False) -> str:
 
     It is the git remote, else the common git folder, else the folder. A folder's name is its last
     part and a checksum, since memories may be shared and a path says too much about a machine.
-    With `keep`, the name is recorded, so that it outlasts a move or a first remote.
+    With `keep`, the name is recorded, so that it outlasts a move or another remote.
     """
     folder = os.path.realpath(folder)
     git = git_folder(folder)
@@ -39,8 +39,8 @@ def repository(folder: str, *, keep: bool = False) -> str:
 
 
 def _git_name(git: str, keep: bool, clones: int) -> str:
-    top = _top(git)
-    url = _remote(git) if clones else None
+    urls = _remotes(git) if clones else {}
+    url = urls.get("origin") or next(iter(urls.values()), None)
     remote = remote_name(url) if url else None
     if url and remote is None:
         source = os.path.realpath(os.path.join(os.path.dirname(git), url.removeprefix("file://")))
@@ -48,14 +48,38 @@ def _git_name(git: str, keep: bool, clones: int) -> str:
         remote = _git_name(_git_folder_at(source) or source, False, clones - 1)
     name = _kept_name(git, keep)
     if not name:
-        if remote is None:
-            name = _registered(top, _folder_name(top), keep)
-        elif not _read(_entry(remote)) and not _is_clone(git):
-            name = _read(_entry(top))  # it may have been a plain folder at the last event
-        if name and keep and os.path.isdir(git):
+        name = _first_name(git, remote, keep)
+        if keep and os.path.isdir(git):
             _write(os.path.join(git, KEPT_NAME), f"{name}\n{os.urandom(8).hex()}\n{git}")
-    of_clones = _registered(remote, name or remote, keep) if remote else ""
-    return name or of_clones
+    if remote and keep:
+        _registered(remote, name, keep)  # for later clones
+    return name
+
+
+def _first_name(git: str, remote: str | None, keep: bool) -> str:
+    """The name for a git folder that has not kept one."""
+    top = _top(git)
+    if name := _read(_entry(remote or top)) or _name_of_former_remote(git):
+        return name
+    if remote is None:
+        return _registered(top, _folder_name(top), keep)
+    as_plain_folder = "" if _cloned_from(git) else _read(_entry(top))  # as at the last event
+    return as_plain_folder or remote
+
+
+def _name_of_former_remote(git: str) -> str:
+    """The name under which the hooks of earlier releases knew a folder whose remote has changed.
+
+    They registered only the remote, and git still has the URLs of the last fetch and of the clone.
+    An entry that is older than the git folder was made for another one, such as a template.
+    """
+    fetched = re.findall(r"(?m) of (\S+)$", _read(os.path.join(git, "FETCH_HEAD")))
+    created_ns = _modified_ns(os.path.join(git, "description"))  # only `git init` writes it
+    current = {*map(remote_name, _remotes(git).values())}
+    for remote in map(remote_name, [*fetched[:1], _cloned_from(git)]):
+        if remote and remote not in current and _modified_ns(_entry(remote)) > created_ns:
+            return _read(_entry(remote))
+    return ""
 
 
 def _kept_name(git: str, keep: bool) -> str:
@@ -93,8 +117,10 @@ def _top(git: str) -> str:
     return git.removesuffix(f"{os.sep}.git")
 
 
-def _is_clone(git: str) -> bool:
-    return "\tclone: " in _read(os.path.join(git, "logs", "HEAD")).partition("\n")[0]
+def _cloned_from(git: str) -> str:
+    """The URL of `git clone`; empty if the repository was not cloned."""
+    first_change = _read(os.path.join(git, "logs", "HEAD")).partition("\n")[0]
+    return first_change.partition("\tclone: from ")[2]
 
 
 def remote_name(url: str) -> str | None:
@@ -146,8 +172,8 @@ def _git_folder_at(top: str) -> str | None:
     return os.path.realpath(os.path.join(git, _read(os.path.join(git, "commondir")).strip()))
 
 
-def _remote(git: str) -> str | None:
-    """The URL of `origin`, else of the first remote."""
+def _remotes(git: str) -> dict[str, str]:
+    """The URL of each remote."""
     urls: dict[str, str] = {}
     remote = None
     for line in map(str.strip, _read(os.path.join(git, "config")).splitlines()):
@@ -156,7 +182,15 @@ def _remote(git: str) -> str | None:
             remote = line.split('"')[1] if line.lower().startswith('[remote "') else None
         elif remote is not None and name.strip().lower() == "url":
             urls.setdefault(remote, value.strip().strip('"'))
-    return urls.get("origin") or next(iter(urls.values()), None)
+    return urls
+
+
+def _modified_ns(file: str) -> int:
+    """When a file was last written; 0 if there is none."""
+    try:
+        return os.stat(file).st_mtime_ns
+    except OSError:
+        return 0
 
 
 def _read(file: str) -> str:

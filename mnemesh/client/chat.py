@@ -15,6 +15,8 @@ from enum import Enum
 from itertools import groupby
 from typing import Any, Final, NamedTuple, TypeGuard
 
+from mnemesh.scrub import may_have_embedded, without_embedded
+
 TOOL: Final = "tool"
 DOCUMENT: Final = "document"
 MAX_DEPTH: Final = 8
@@ -99,15 +101,17 @@ def is_plain(given: object) -> TypeGuard[dict[str, Any]]:
     text = given.get("content")
     if type(role) is not str or role not in _USUAL_ROLES or type(text) is not str:
         return False
-    return bool(text.strip()) and _is_storable(text) and not _may_have_thoughts(text)
+    if _may_have_thoughts(text) or may_have_embedded(text):
+        return False
+    return bool(text.strip()) and _is_storable(text)
 
 
 def plain_messages(given: object) -> list[dict[str, Any]]:
     """A message as one or more, each with `role`, `name`, `created_at` and one text as `content`.
 
     A tool's output has the role `tool` and an attached text the role `document`, wherever the API
-    puts them. Tool calls, reasoning and media have no text. NUL and unpaired surrogates, which
-    PostgreSQL cannot store, become U+FFFD.
+    puts them. Tool calls, reasoning and media have no text, nor has a data URL. NUL and unpaired
+    surrogates, which PostgreSQL cannot store, become U+FFFD.
 
     Raises ValueError, with a message that continues the name of the message.
     """
@@ -120,7 +124,7 @@ def plain_messages(given: object) -> list[dict[str, Any]]:
         _check_has_no_text(message)
     found = []
     for speaker, run in groupby(parts or [Part(None, "")], key=lambda part: part.speaker):
-        text = "\n\n".join(part.text for part in run)
+        text = "\n\n".join(without_embedded(part.text) for part in run)
         if speaker is None and role in _ASSISTANTS:
             text = _without_thoughts(text)
         found.append(

@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 from pydantic_core import PydanticCustomError
 
 from mnemesh.client.wire import messages, values
+from mnemesh.scrub import without_embedded
 from node.admin.operations.status import health
 from node.agentport import views
 from node.api.inputs import (
@@ -167,7 +168,10 @@ def _conversation(services: Services, request: messages.RememberMessages) -> Rem
     given = memory_input(request.draft)
     given.messages = [
         MessageInput(
-            role=each.role, content=each.content, name=each.name, created_at=_time(each.created_ms)
+            role=each.role,
+            content=without_embedded(each.content),  # clients of earlier releases send it
+            name=each.name,
+            created_at=_time(each.created_ms),
         )
         for each in request.messages
     ]

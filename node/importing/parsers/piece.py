@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any, Final, TypeAlias
 
+from mnemesh.scrub import EMBEDDED, may_have_embedded
 from node.importing.parsers.sides import Sides
 from node.importing.parsers.times import Times
 from node.text_files import MIB, TextError, numbered_lines, open_text, too_large
@@ -23,12 +24,6 @@ NO_TEXT: Final = "contains NUL characters; if it is UTF-16 text, use --encoding 
 _ROUTINE: Final = re.compile(
     "guessed: this row is|left out: (images|navigation|page numbers|chapters without|embedded"
     "|hidden files|media, notices|notices|lines without a speaker|the message fields)"
-)
-_EMBEDDED: Final = re.compile(
-    r"(?:^\[[^\[\]\n]{1,100}\]: ?<?)?"  # Google Docs defines its images as link references
-    r"data:[\w.+-]{1,40}/[\w.+-]{1,80}(?:;[\w=.-]{1,40}){0,4};base64,"
-    r"[A-Za-z0-9+/%]{16,}+(?:\n[A-Za-z0-9+/]{60,}+)*(?:\n[A-Za-z0-9+/]*+(?=[=)\"']))?=*(?:>$)?",
-    re.MULTILINE,
 )
 
 
@@ -147,10 +142,10 @@ class SourceFile:
                 yield number, line
 
     def without_embedded(self, text: str, at: str = "") -> str:
-        """The text without base64 data URLs, such as pasted images; line numbers are preserved."""
-        if ";base64," not in text:
+        """The text without data URLs, such as pasted images; line numbers are preserved."""
+        if not may_have_embedded(text):
             return text
-        text, count = _EMBEDDED.subn(lambda found: "\n" * found[0].count("\n"), text)
+        text, count = re.subn(EMBEDDED, lambda found: "\n" * found[0].count("\n"), text)
         self.note("left out: embedded images and other base64 data", at, count)
         return text
 

@@ -32,7 +32,7 @@ from node.cli.command_group import (
     with_path,
 )
 from node.cli.daemon import PORT, create_workspace
-from node.cli.mcp_command import program, warn_of_old_sdk
+from node.cli.mcp_command import program
 from node.cli.node_api import base_urls
 from node.cli.user_options import user_fields
 from node.process.workspace import Workspace
@@ -140,7 +140,6 @@ def install(
         servers.set([*program(), "mcp", *_options(place | whose)])
         servers.save()
         click.echo(f"added the MCP server to {servers.file}")
-        warn_of_old_sdk()
     if harness == "codex":
         click.echo("Codex runs new hooks only after you have approved them with /hooks")
     if workspace is not None and workspace.running_pid() is None:

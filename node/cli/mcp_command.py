@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+import threading
+from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -20,9 +20,9 @@ from node.cli.command_help import Command
 from node.cli.failover import REPEATABLE
 from node.cli.node_api import Node, error_text, open_node, read_json
 from node.cli.user_options import read_user_id
-from node.mcp.catalog import HEADERS, REPOSITORY_HEADER, TOOLS
+from node.mcp.catalog import HEADERS, NOW_HEADER, REPOSITORY_HEADER, TOOLS
 from node.mcp.host_config import HOSTS
-from node.mcp.sdk_version import sdk_fault
+from node.mcp.stdio_server import NoNode, serve
 from storage.errors import MnemeshError
 
 TIMEOUT_S: Final = 10.0
@@ -34,6 +34,32 @@ REPEATABLE_TOOLS: Final = [
 
 `save_conversation` is idempotent only if no other turn is stored between the two attempts.
 """
+
+
+class OnDemandNode:
+    """The node of `--start`. Requests start it, so that the list of tools need not wait for it."""
+
+    def __init__(self, workspace: Path) -> None:
+        self._workspace = workspace
+        self._lease: Lease | None = None
+        self._lock = threading.Lock()
+
+    def start(self) -> None:
+        """Wait until a node serves the workspace, starting one if needed. Raises ClientError."""
+        with self._lock:
+            if self._lease is None:
+                self._lease = Lease(self._workspace)
+            else:
+                self._lease.revive()
+
+    def release(self) -> None:
+        """Stop the node, unless it has other users. Raises Failure."""
+        with self._lock:
+            try:
+                if self._lease is not None:
+                    self._lease.release()
+            except ClientError as error:
+                raise Failure(str(error)) from error
 
 
 class NodeLink:
@@ -49,7 +75,7 @@ class NodeLink:
         url: str | None,
         token: str | None,
         agent: str | None,
-        lease: Lease | None = None,
+        on_demand: OnDemandNode | None = None,
         user_id: str | None = None,
         *,
         folder: Path | None = None,
@@ -57,7 +83,7 @@ class NodeLink:
     ) -> None:
         self._folder = folder
         self._is_limited = not everywhere and folder not in (None, Path("/"), Path.home().resolve())
-        self._lease = lease
+        self._on_demand = on_demand
         self._selected = path, url, token
         given = {"agent": agent, "user": user_id}
         bound = {name: value for name, value in given.items() if value is not None}
@@ -66,8 +92,6 @@ class NodeLink:
 
     def ask(self, request: dict[str, Any]) -> dict[str, Any]:
         """The JSON-RPC response to a request. Raises NoNode. Blocking; any thread may call it."""
-        from node.mcp.stdio_server import NoNode
-
         if self._folder is not None and (marker := off_marker(str(self._folder))):
             raise NoNode("turned_off", f"memory is turned off in this folder by {marker}")
         try:
@@ -96,15 +120,15 @@ class NodeLink:
                 self._node = None
                 if not isinstance(error.__cause__, httpx.ConnectError | httpx.ConnectTimeout):
                     raise
-        if self._lease is not None:
-            self._lease.revive()
+        if self._on_demand is not None:
+            self._on_demand.start()
         self._node = open_node(*self._selected, timeout_s=TIMEOUT_S)
         return self._send(self._node, request)
 
     def _send(self, node: Node, request: dict[str, Any]) -> httpx.Response:
         is_tool = request.get("method") == "tools/call"
         may_repeat = not is_tool or request.get("params", {}).get("name") in REPEATABLE_TOOLS
-        headers = dict(HEADERS)
+        headers = {**HEADERS, NOW_HEADER: datetime.now().astimezone().isoformat()}
         if self._is_limited:
             headers[REPOSITORY_HEADER] = quote(repository(str(self._folder), keep=True))
         return node.request(
@@ -175,24 +199,23 @@ def mcp(
     if start and url:
         raise Failure("--start and --url cannot be combined")
     if host is None:
-        if fault := sdk_fault():
-            raise Failure(fault)
         if sys.stdin.isatty():
             raise Failure(
                 "this command is meant to be launched by an MCP client; use --print to show its "
                 "configuration"
             )
-        from node.mcp import stdio_server  # the SDK takes half a second to import
-
-        with ExitStack() as stack:
-            lease = None
-            if start:
-                path = str(find_workspace(path).root)
-                lease = stack.enter_context(_leased(Path(path)))
-            link = NodeLink(
-                path, url, token, agent, lease, user_id, folder=Path.cwd(), everywhere=everywhere
-            )
-            stdio_server.serve(link.ask, read_only=read_only)
+        on_demand = None
+        if start:
+            path = str(find_workspace(path).root)
+            on_demand = OnDemandNode(Path(path))
+        link = NodeLink(
+            path, url, token, agent, on_demand, user_id, folder=Path.cwd(), everywhere=everywhere
+        )
+        try:
+            serve(link.ask, read_only=read_only)
+        finally:
+            if on_demand is not None:
+                on_demand.release()
         return
     destination, render = HOSTS[host]
     options = ["--agent", agent] if agent else []
@@ -205,25 +228,6 @@ def mcp(
     environment |= {"MNEMESH_TOKEN": token} if token else {}
     click.echo(render([*program(), "mcp", *options], environment))
     click.echo(f"for {host}: {destination}", err=True)
-    warn_of_old_sdk()
-
-
-def warn_of_old_sdk() -> None:
-    """Say so if the server that was just configured could not start."""
-    if fault := sdk_fault():
-        click.echo(f"warning: {fault}", err=True)
-
-
-@contextmanager
-def _leased(workspace: Path) -> Iterator[Lease]:
-    try:
-        lease = Lease(workspace)
-        try:
-            yield lease
-        finally:
-            lease.release()
-    except ClientError as error:
-        raise Failure(str(error)) from error
 
 
 def program() -> list[str]:

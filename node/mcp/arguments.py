@@ -12,12 +12,11 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
-from node.api.inputs import int_if_integral
-from node.mcp.catalog import CLEARS
-from node.validation import not_allowed, printable_name
+from node.mcp.catalog import CLEARS, TOOLS
+from node.validation import printable_name
 from storage.errors import InvalidInput
 
-DAY_S: Final = 86_400
+MAX_HOST_CHARS: Final = 64
 NEVER_EMPTY: Final = frozenset(("user_id",))
 """Arguments whose absence would reach other data than the caller meant; empty is an error."""
 MAX_LITERAL: Final = 16_384
@@ -111,12 +110,29 @@ def _literal(text: str) -> Any:
         raise ValueError("not a literal") from error
 
 
-def with_ttl_seconds(given: Mapping[str, Any]) -> dict[str, Any]:
-    """The arguments with a tool's `ttl_days` converted to the field of its operation."""
-    fields = dict(given)
-    days = int_if_integral(fields.pop("ttl_days", None))
-    if days is None:
-        return fields
-    if isinstance(days, bool) or not isinstance(days, int) or days < 1:
-        raise not_allowed("ttl_days", "a positive integer", days)
-    return fields | {"ttl_seconds": days * DAY_S}
+def with_host(tool: str, arguments: dict[str, Any], host: str | None) -> dict[str, Any]:
+    """The arguments with the name of the host, an MCP client, in the metadata of new memories.
+
+    Hosts on one machine share a credential, so a memory's change log cannot distinguish them.
+    """
+    if host is None or tool not in ("remember", "remember_many"):
+        return arguments
+    schema = next(each.full_schema for each in TOOLS if each.name == tool)
+    try:
+        read = read_arguments(arguments, schema)
+    except InvalidInput:  # the tool reads them again, and reports the error
+        return arguments
+    if tool == "remember":
+        return _draft_with_host(read, host)
+    drafts = read.get("memories")
+    if not isinstance(drafts, list):
+        return read
+    named = [_draft_with_host(each, host) if isinstance(each, dict) else each for each in drafts]
+    return read | {"memories": named}
+
+
+def _draft_with_host(draft: dict[str, Any], host: str) -> dict[str, Any]:
+    given = draft.get("metadata") or {}
+    if not isinstance(given, dict):
+        return draft
+    return draft | {"metadata": {"host": host[:MAX_HOST_CHARS]} | given}

@@ -20,6 +20,8 @@ HEADERS: Final = {"Accept": "application/json", "MCP-Protocol-Version": "2025-11
 REPOSITORY_HEADER: Final = "Mnemesh-Repository"
 """The caller's code repository, percent-encoded. Earlier releases ignore a header, but would refuse
 a query parameter."""
+NOW_HEADER: Final = "Mnemesh-Now"
+"""The caller's time with its offset, which gives the zone of all dates."""
 INSTRUCTIONS: Final = (
     "Persistent memory. Call recall before answering about earlier work, people or decisions. Call "
     "remember for anything that will matter later: one self-contained fact per memory."

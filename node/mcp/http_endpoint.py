@@ -32,7 +32,9 @@ from node.http.endpoint import (
     refusal,
     until_gone,
 )
-from node.mcp.catalog import HEADERS, REPOSITORY_HEADER
+from node.mcp.catalog import HEADERS, NOW_HEADER, REPOSITORY_HEADER
+from node.mcp.local_times import stated_now
+from node.mcp.messages import INTERNAL_ERROR
 from node.mcp.sdk_version import sdk_fault
 from node.mcp.tool_call import ToolCall
 from node.mcp.tools import answer_call, read_call
@@ -42,7 +44,6 @@ from storage.errors import InvalidInput
 from storage.users import check_user_id
 
 PATH: Final = "/mcp"
-INTERNAL_ERROR: Final = -32603  # of JSON-RPC
 
 
 class _Numbered(msgspec.Struct):
@@ -65,14 +66,15 @@ def mcp_endpoint(
             in_flight.enter(request, credential)
             agent, user_id = _bindings(request)
             repository = unquote(request.headers.get(REPOSITORY_HEADER, "")) or None
+            now = stated_now(request.headers.get(NOW_HEADER))
             # Wait until the budget for request bodies has room for this Content-Length.
             async with in_flight.room(credential, announced_size(request, MAX_BODY)):
                 raw = await read_body(request, JSON, MAX_BODY)
+                call = ToolCall(
+                    services, authority, credential, agent, len(raw), user_id, repository, now
+                )
                 from_cli = all(request.headers.get(name) == each for name, each in HEADERS.items())
                 if from_cli and (given := read_call(raw)) is not None:
-                    call = ToolCall(
-                        services, authority, credential, agent, len(raw), user_id, repository
-                    )
                     work = services.asyncio_thread.to_trio(
                         answer_call, call, given, request.state.request_id
                     )
@@ -82,16 +84,8 @@ def mcp_endpoint(
                     if fault := await asyncio.to_thread(sdk_fault):
                         return _rpc_error(raw, fault)
                     node_source = await asyncio.to_thread(import_module, "node.mcp.node_source")
-                source = node_source.NodeSource(
-                    services,
-                    authority,
-                    credential,
-                    agent,
-                    len(raw),
-                    request.state.request_id,
-                    user_id,
-                    repository,
-                )
+                user_agent = request.headers.get("User-Agent", "")
+                source = node_source.NodeSource(call, request.state.request_id, user_agent)
                 answer: Response = await until_gone(
                     request.receive, node_source.respond(source, request.scope, raw)
                 )

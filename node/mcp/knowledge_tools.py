@@ -13,6 +13,7 @@ from node.knowledge.operations.claims import list_claims
 from node.knowledge.operations.entities import expand_entity, expanded_entity, list_entities
 from node.knowledge.operations.ontology import change_ontology
 from node.mcp.cursors import continue_at, read_cursor
+from node.mcp.local_times import local_date
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from storage.errors import InvalidInput
 from storage.model import id_text, iso_time
@@ -51,7 +52,7 @@ async def show_knowledge(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
         for each in found.links
     ]
     lines += [
-        f"- session of {session.active_at:%Y-%m-%d}: {summary.text}"
+        f"- session of {local_date(iso_time(session.active_at), call.zone)}: {summary.text}"
         for session, summary in found.context.sessions
     ]
     if found.left_out:
@@ -112,7 +113,11 @@ async def _versions(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
         }
         for each in page.claims[:MAX_VERSIONS]
     ]
-    lines = [f"- {each['status']}: {each['value']} ({each['id']})" for each in values]
+    lines = [
+        f"- {each.status}: {each.content} "
+        f"({local_date(iso_time(each.created_at), call.zone)}; id {id_text(each.id)})"
+        for each in page.claims[:MAX_VERSIONS]
+    ]
     fields: dict[str, Any] = {"entity": page.entity.name, "values": values}
     if len(page.claims) > MAX_VERSIONS:
         continue_at(fields, lines, "values", offset + MAX_VERSIONS)

@@ -5,8 +5,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Mapping
+from datetime import tzinfo
 from typing import Any, Final
 
+from node.mcp.catalog import MEMORY_FIELDS
+from node.mcp.local_times import local_date
 from storage.conversations import TURN
 from storage.rows.memory.sessions import SUMMARY
 from storage.text.passages import best_passage, is_one_passage, keywords_of, searched_words
@@ -26,6 +29,7 @@ SIDES: Final = ("before", "after")
 NEIGHBOURS: Final = "neighbours"
 """The field of a hit that describes the texts in `before` and `after`, in the same order."""
 SHOWN_OF_NEIGHBOUR: Final = ("id", "side", "agent", "node", "who")
+DETAILS: Final = ("pinned", "scope", "superseded_by", "metadata")
 SHOWN: Final = (
     *(
         "id",
@@ -136,13 +140,25 @@ def shortened(text: str, tokens: int) -> str:
     return text[:room].encode("utf-8", "replace")[:room].decode("utf-8", "ignore")
 
 
-def numbered(memories: Iterable[Mapping[str, Any]], reader: str) -> list[str]:
-    return [f"{number}. {as_text(memory, reader)}" for number, memory in enumerate(memories, 1)]
+def numbered(memories: Iterable[Mapping[str, Any]], reader: str, zone: tzinfo | None) -> list[str]:
+    texts = (as_text(memory, reader, zone) for memory in memories)
+    return [f"{number}. {text}" for number, text in enumerate(texts, 1)]
 
 
-def as_text(memory: Mapping[str, Any], reader: str) -> str:
+def in_detail(memory: Mapping[str, Any], reader: str, zone: tzinfo | None) -> str:
+    """As `as_text`, with a line for the fields that lists leave out."""
+    details = {name: memory[name] for name in DETAILS if name in memory}
+    if memory["importance"] != MEMORY_FIELDS["importance"]["default"]:
+        details["importance"] = memory["importance"]
+    if "expires_at" in memory:
+        details["expires"] = local_date(memory["expires_at"], zone)
+    text = as_text(memory, reader, zone)
+    return f"{text}\n   {json.dumps(details, ensure_ascii=False)}" if details else text
+
+
+def as_text(memory: Mapping[str, Any], reader: str, zone: tzinfo | None) -> str:
     """A memory as text for the agent `reader`: content, date, type, tags, origin and id."""
-    facts = [memory["created_at"][:10], memory["type"], *memory.get("tags", ())]
+    facts = [local_date(memory["created_at"], zone), memory["type"], *memory.get("tags", ())]
     if "claim" in memory:
         facts.insert(0, memory["claim"])
     facts += authorship(memory, reader)
@@ -150,7 +166,7 @@ def as_text(memory: Mapping[str, Any], reader: str) -> str:
         kind = "session" if memory.get("source_type") in (TURN, SUMMARY) else "sequence"
         facts.append(f"{kind} {memory['sequence']}")
     if "superseded_at" in memory:
-        facts.append(f"replaced on {memory['superseded_at'][:10]}")
+        facts.append(f"replaced on {local_date(memory['superseded_at'], zone)}")
     if "unconfirmed" in memory:
         facts.append("unconfirmed copy")
     if "conflicts_with" in memory:

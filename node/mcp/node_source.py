@@ -1,64 +1,91 @@
-"""Answers one HTTP request of `/mcp` with the MCP SDK, whose tools run on this node."""
+"""Answers one HTTP request of `/mcp` with the MCP SDK, whose tools run on this node.
+
+Supports protocol versions 2025-11-25 and 2026-07-28.
+"""
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import unquote
 
 import mcp_types as types
 import msgspec
 from mcp.server.context import ServerRequestContext
+from mcp.server.lowlevel.server import Server
 from mcp.server.streamable_http_manager import StreamableHTTPSessionManager
 from mcp.shared.exceptions import MCPError
 from starlette.responses import Response
 from starlette.types import Message, Scope
 
-from node.access.authority import Authority, Credential
 from node.api.route import MAX_BODY
 from node.http.endpoint import replayed
+from node.mcp import messages
+from node.mcp.arguments import with_host
 from node.mcp.audience import audience
 from node.mcp.catalog import (
     ENTITY_URI_TEMPLATE,
     IDENTITY_URI,
+    INSTRUCTIONS,
     MEMORY_URI_TEMPLATE,
     RECENT_URI,
+    TOOLS,
 )
-from node.mcp.protocol import build_server, tool_result
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from node.mcp.tools import answer, answer_identity
-from node.services import Services
+from node.version import VERSION
 
 MEMORY_URI_PREFIX: Final = MEMORY_URI_TEMPLATE.removesuffix("{id}")
 ENTITY_URI_PREFIX: Final = ENTITY_URI_TEMPLATE.removesuffix("{name}")
+_TOOLS: Final = {each.name: each for each in TOOLS}
 
 
 class NodeSource(msgspec.Struct, frozen=True):
-    """The tools and resources for one caller; `agent` is the one that the URL names."""
+    """The tools, resources and prompts for one caller."""
 
-    services: Services
-    authority: Authority
-    credential: Credential
-    agent: str | None
-    size: int
-    """Bytes of the request."""
+    call: ToolCall
     request_id: str
-    user_id: str | None = None
-    repository: str | None = None
+    user_agent: str
 
     async def call_tool(
-        self, context: ServerRequestContext[Any], name: str, arguments: dict[str, Any]
+        self, context: ServerRequestContext[Any], params: types.CallToolRequestParams
     ) -> types.CallToolResult:
-        """The answer of a tool."""
-        found = await self._run(name, arguments)
-        return tool_result(dict(found.fields), found.text, failed=found.failed)
+        """The answer of a tool; errors are returned as results."""
+        client = context.session.client_params
+        host = client.client_info.name if client else None
+        found = await self._run(params.name, with_host(params.name, params.arguments or {}, host))
+        result = messages.tool_result(found.fields, found.text, failed=found.failed)
+        # A client with a handshake has named itself only there, in another request.
+        program = host or self.user_agent.partition("/")[0]
+        return types.CallToolResult.model_validate(messages.result_for_host(result, program))
 
     async def read_resource(
-        self, context: ServerRequestContext[Any], uri: str
+        self, context: ServerRequestContext[Any], params: types.ReadResourceRequestParams
     ) -> types.ReadResourceResult:
         """Read recent memories, a memory, an entity or identity files as text. Raises MCPError."""
+        uri = str(params.uri)
+        text = await self._resource_text(uri)
+        contents = types.TextResourceContents(uri=uri, mime_type="text/plain", text=text)
+        return types.ReadResourceResult(contents=[contents])
+
+    async def get_prompt(
+        self, context: ServerRequestContext[Any], params: types.GetPromptRequestParams
+    ) -> types.GetPromptResult:
+        """A prompt with its argument filled in. Raises MCPError."""
+        try:
+            prompt, text = messages.filled_prompt(params.name, params.arguments or {})
+        except messages.RpcError as error:
+            raise MCPError(error.code, str(error)) from error
+        identity = ""
+        if prompt.has_identity:
+            with suppress(MCPError):  # the prompt is useful without the agent's description
+                identity = await self._resource_text(IDENTITY_URI)
+        return types.GetPromptResult.model_validate(messages.prompt_result(prompt, text, identity))
+
+    async def _resource_text(self, uri: str) -> str:
         if uri == IDENTITY_URI:  # the files that tell an agent who it is and how it works
-            found = await self.services.asyncio_thread.to_trio(
-                answer_identity, self.call(), self.request_id
+            found = await self.call.services.asyncio_thread.to_trio(
+                answer_identity, self.call, self.request_id
             )
         elif uri == RECENT_URI:
             found = await self._run("list_memories", {})
@@ -71,25 +98,44 @@ class NodeSource(msgspec.Struct, frozen=True):
             raise MCPError(types.INVALID_PARAMS, "not_found: no such resource")
         if found.failed:
             raise MCPError(types.INVALID_PARAMS, found.text, dict(found.fields))
-        text = types.TextResourceContents(uri=uri, mime_type="text/plain", text=found.text)
-        return types.ReadResourceResult(contents=[text])
+        return found.text
 
     async def _run(self, name: str, arguments: dict[str, Any]) -> ToolAnswer:
-        return await self.services.asyncio_thread.to_trio(
-            answer, self.call(), name, arguments, self.request_id
+        return await self.call.services.asyncio_thread.to_trio(
+            answer, self.call, name, arguments, self.request_id
         )
 
-    def call(self) -> ToolCall:
-        """The caller, as the tools see it."""
-        return ToolCall(
-            self.services,
-            self.authority,
-            self.credential,
-            self.agent,
-            self.size,
-            self.user_id,
-            self.repository,
-        )
+
+async def _list_tools(context: Any, params: Any) -> types.ListToolsResult:
+    return types.ListToolsResult.model_validate(messages.tool_list())
+
+
+async def _list_resources(context: Any, params: Any) -> types.ListResourcesResult:
+    return types.ListResourcesResult.model_validate(messages.RESOURCES)
+
+
+async def _list_templates(context: Any, params: Any) -> types.ListResourceTemplatesResult:
+    return types.ListResourceTemplatesResult.model_validate(messages.RESOURCE_TEMPLATES)
+
+
+async def _list_prompts(context: Any, params: Any) -> types.ListPromptsResult:
+    return types.ListPromptsResult.model_validate(messages.PROMPT_LIST)
+
+
+def _server(source: NodeSource) -> Server[Any]:
+    return Server(
+        messages.SERVER_NAME,
+        version=VERSION,
+        instructions=f"{INSTRUCTIONS} {audience(source.call)}",
+        get_tool_input_schema=lambda name: _TOOLS[name].schema if name in _TOOLS else None,
+        on_list_tools=_list_tools,
+        on_call_tool=source.call_tool,
+        on_list_resources=_list_resources,
+        on_list_resource_templates=_list_templates,
+        on_read_resource=source.read_resource,
+        on_list_prompts=_list_prompts,
+        on_get_prompt=source.get_prompt,
+    )
 
 
 async def respond(source: NodeSource, scope: Scope, raw: bytes) -> Response:
@@ -99,9 +145,8 @@ async def respond(source: NodeSource, scope: Scope, raw: bytes) -> Response:
     async def send(message: Message) -> None:
         parts.append(message)
 
-    server = build_server(source, audience(source.call()))
     manager = StreamableHTTPSessionManager(
-        server, json_response=True, stateless=True, max_request_body_size=MAX_BODY
+        _server(source), json_response=True, stateless=True, max_request_body_size=MAX_BODY
     )
     async with manager.run():
         await manager.handle_request(scope, replayed(raw), send)

@@ -1,4 +1,4 @@
-"""Tells whether the installed MCP SDK can run the server.
+"""Tells whether the installed MCP SDK can serve `/mcp`.
 
 mnemesh can be installed beside frameworks that need mcp 1, which has another interface for servers.
 """
@@ -28,6 +28,5 @@ def sdk_fault() -> str | None:
     return (
         f"the MCP server needs mcp {OLDEST} or later, and the environment of mnemesh has {found}. "
         f"Run `pip install '{REQUIREMENT}'` there. If another package needs an older mcp, install "
-        "mnemesh in a virtual environment of its own too, and run `mnemesh mcp` or the node from "
-        "that one"
+        "mnemesh in a virtual environment of its own too, and run the node from that one"
     )

@@ -6,9 +6,10 @@ from typing import Any
 
 from mnemesh.scrub import scrub
 from node.api.results import as_json
-from node.mcp.arguments import read_arguments, with_ttl_seconds
+from node.mcp.arguments import read_arguments
 from node.mcp.catalog import FILTERS
-from node.mcp.tool_call import ToolAnswer, ToolCall
+from node.mcp.local_times import local_date
+from node.mcp.tool_call import ToolAnswer, ToolCall, with_ttl_seconds
 from node.sessions.operations.context import PromptContext, UserProfile, context, profile
 from node.sessions.operations.sessions import AppendedTurns, append_turns, end_session
 from node.sessions.outcome_text import outcome_text
@@ -28,9 +29,12 @@ async def show_profile(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     """The entries of a profile, without its text, which would repeat them."""
     found: UserProfile = await call.run(profile, given)
     lines = [
-        f"- {each.created_at[:10]} [{each.memory_id}] {' '.join(each.content.split())}"
+        f"- {local_date(each.created_at, call.zone)} [{each.memory_id}] "
+        + " ".join(each.content.split())
         for each in found.entries
     ]
+    if found.omitted:
+        lines.append(f"{found.omitted} more omitted")
     fields = {"entries": [as_json(each) for each in found.entries], "omitted": found.omitted}
     return ToolAnswer(fields, "\n".join(lines) or "The profile is empty.")
 

@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from datetime import datetime, tzinfo
+from typing import Any, Final
 
 import msgspec
 
 from node.access.authority import Authority, Credential
 from node.access.refusals import AccessDenied
 from node.admin.operations.status import status
-from node.api.inputs import parse
+from node.api.inputs import int_if_integral, parse
 from node.api.operation import Call, Operation
 from node.services import Services
+from node.validation import not_allowed
 from storage.errors import InvalidInput
 from storage.filters import REPOSITORY
 from storage.model import AgentProfile
 from storage.users import check_user_id
+
+DAY_S: Final = 86_400
 
 
 class ToolAnswer(msgspec.Struct, frozen=True):
@@ -40,6 +44,13 @@ class ToolCall(msgspec.Struct, frozen=True):
     """The end user named in the URL, or else by the model."""
     repository: str | None = None
     """The code repository in which the caller works."""
+    now: datetime | None = None
+    """The caller's time, if it has stated one."""
+
+    @property
+    def zone(self) -> tzinfo | None:
+        """The zone in which the caller reads dates; None stands for UTC."""
+        return None if self.now is None else self.now.tzinfo
 
     def for_user(self, user_id: object) -> ToolCall:
         """The call for the user that a model names. Raises InvalidInput, AccessDenied."""
@@ -62,8 +73,10 @@ class ToolCall(msgspec.Struct, frozen=True):
             self._check_agent()
             call.agent(self.agent)  # raises for an erased agent, instead of an empty result
             named = {} if self.agent is None else {"agent_id": self.agent}
+        fields = operation.input_type.__dataclass_fields__
+        if self.now is not None and "now" in fields and not _names_a_moment(given):
+            named["now"] = self.now.isoformat()
         if self.repository is not None:
-            fields = operation.input_type.__dataclass_fields__
             here = {"repository": self.repository, "include_unassigned": True}
             named |= {name: value for name, value in here.items() if name in fields}
         return await call.run(parse(operation.input_type, {**given, **named}))
@@ -88,3 +101,20 @@ class ToolCall(msgspec.Struct, frozen=True):
             raise InvalidInput(
                 "no agent specified: add ?agent=NAME to the URL, or use an agent-scoped token"
             )
+
+
+def _names_a_moment(given: Mapping[str, Any]) -> bool:
+    """Whether an input says from when "yesterday" counts."""
+    filters = given.get("filters")
+    return "now" in given or (isinstance(filters, dict) and "as_of" in filters)
+
+
+def with_ttl_seconds(given: Mapping[str, Any]) -> dict[str, Any]:
+    """The arguments with a tool's `ttl_days` converted to the field of its operation."""
+    fields = dict(given)
+    days = int_if_integral(fields.pop("ttl_days", None))
+    if days is None:
+        return fields
+    if isinstance(days, bool) or not isinstance(days, int) or days < 1:
+        raise not_allowed("ttl_days", "a positive integer", days)
+    return fields | {"ttl_seconds": days * DAY_S}

@@ -1,7 +1,7 @@
 """Handlers of the MCP tools: each calls operations, with the same checks and metrics as HTTP.
 
 Runs in trio. The answers have the fields of the HTTP API without those that are empty, and a text
-for people and for hosts that show no fields.
+that is all that the models of some hosts get.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from mnemesh.assistants.progress import mark_forget
 from node.access.tokens import Permission
 from node.admin.operations.status import NodeStatus, ready, status
 from node.agents.operations.agents import agent_identity
@@ -20,23 +19,25 @@ from node.api import problems
 from node.api.inputs import int_if_integral
 from node.api.results import as_json
 from node.knowledge.remember_facts import WithFacts
-from node.mcp.arguments import read_arguments, with_ttl_seconds
+from node.mcp.arguments import read_arguments
 from node.mcp.audience import audience
 from node.mcp.catalog import FILTERS, TOOLS
 from node.mcp.corrections import confirmation
 from node.mcp.cursors import continue_at, read_cursor
 from node.mcp.knowledge_tools import propose_fact, show_knowledge
+from node.mcp.local_times import local_time, stated_now, with_local_days
 from node.mcp.memory_views import (
     HitView,
-    as_text,
     fitting,
+    in_detail,
     numbered,
     shortened,
     shown_fields,
     without_empty,
 )
+from node.mcp.messages import tool_result
 from node.mcp.session_tools import save_conversation, show_context, show_profile
-from node.mcp.tool_call import ToolAnswer, ToolCall
+from node.mcp.tool_call import ToolAnswer, ToolCall, with_ttl_seconds
 from node.memory.operations import deletion, reads, writes
 from node.memory.operations.deletion import DeletionResult
 from node.memory.operations.reads import HistoryPage, MemoryPage, write_cursor
@@ -120,11 +121,7 @@ def read_call(raw: bytes) -> CallRequest | None:
 async def answer_call(call: ToolCall, given: CallRequest, request_id: str) -> dict[str, Any]:
     """The JSON-RPC response to a call, as the SDK writes it."""
     found = await answer(call, given.params.name, given.params.arguments, request_id)
-    result = {
-        "content": [{"type": "text", "text": found.text}],
-        "structuredContent": dict(found.fields),
-        "isError": found.failed,
-    }
+    result = tool_result(found.fields, found.text, failed=found.failed)
     return {"jsonrpc": "2.0", "id": given.id, "result": result}
 
 
@@ -133,6 +130,9 @@ async def _run(call: ToolCall, name: str, arguments: Mapping[str, Any]) -> ToolA
     if tool is None:
         raise InvalidInput(f"unknown tool: {printable_name(name)}")
     given = read_arguments(arguments, tool.full_schema)
+    given = with_local_days(given, call.now)
+    if now := stated_now(given.get("now")):
+        call = msgspec.structs.replace(call, now=now)
     everywhere = given.pop("everywhere", False)
     if not isinstance(everywhere, bool):
         raise not_allowed("everywhere", "true or false", everywhere)
@@ -176,15 +176,13 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 async def _update(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     memory = shown_fields(as_json(memory_info(call.services, await call.run(writes.modify, given))))
     (memory,) = fitting([memory], PAGE_TOKENS)
-    return ToolAnswer(memory, f"changed\n{as_text(memory, reader=memory['agent'])}")
+    return ToolAnswer(memory, f"changed\n{in_detail(memory, memory['agent'], call.zone)}")
 
 
 async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     if "ids" not in given:
         raise InvalidInput("ids is required")
     done: DeletionResult = await call.run(deletion.forget, given)
-    with call.services.local.health.attempt("forget mark"):
-        mark_forget(str(call.services.workspace.root), call.agent, call.user_id, call.repository)
     ids = {"forgotten": done.done, "already": done.already}
     if done.held:  # kept by a legal hold
         ids["held"] = done.held
@@ -245,7 +243,7 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     if more := len(found.constraints) - len(lines):
         lines.append(f"{more} more rules omitted; the tool knowledge lists them")
     nothing = "nothing found" + ("; all matches are weak" * found.weak)
-    lines += numbered(kept, call.caller(recall).name) or [nothing]
+    lines += numbered(kept, call.caller(recall).name, call.zone) or [nothing]
     if fields["omitted"]:
         lines.append(f"{fields['omitted']} more omitted; raise max_tokens to see them")
     lines += warnings(found.degraded)
@@ -262,7 +260,7 @@ async def _get(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     text: str = fields["content"]
     start = offset if part == "text" else 0
     fields["content"] = shortened(text[start:], PAGE_TOKENS if part == "text" else EVENT_TOKENS)
-    lines = [as_text(fields, call.caller(reads.get).name)]
+    lines = [in_detail(fields, call.caller(reads.get).name, call.zone)]
     if fields["content"] != text:
         fields["characters"] = len(text)
     if part == "text" and start + len(fields["content"]) < len(text):
@@ -280,10 +278,15 @@ async def _add_history(
     )
     fields["history"] = [without_empty(as_json(history_event(event))) for event in page.events]
     for event in fields["history"]:
-        lines.append(f"{event['created_at']} {event['event']} by {event['changed_by']}")
+        time = local_time(event["created_at"], call.zone)
+        lines.append(f"{time} {event['event']} by {event['changed_by']}")
         for name in event.keys() & {"old_content", "new_content"}:
             if (cut := shortened(event[name], EVENT_TOKENS)) != event[name]:
                 event[name] = f"{cut}… (`mnemesh history` has the whole text)"
+        if "old_content" in event:
+            lines.append(f"   it said: {event['old_content']}")
+        if "reason" in event:
+            lines.append(f"   reason: {event['reason']}")
     if page.more:
         continue_at(fields, lines, "history", offset + len(page.events))
 
@@ -298,7 +301,7 @@ async def _list(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
             break
         wanted["limit"] = len(kept)  # a cursor depends on the order, which the operation chooses
     fields: dict[str, Any] = {"memories": kept}
-    lines = numbered(kept, call.caller(reads.list_).name) or ["no memories"]
+    lines = numbered(kept, call.caller(reads.list_).name, call.zone) or ["no memories"]
     if page.next is not None:
         fields["next_cursor"] = write_cursor(page.next)
         lines.append(f"more with cursor {fields['next_cursor']}")
@@ -314,8 +317,10 @@ async def _status(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     if Permission.RECALL in credential.permissions:
         newest: MemoryPage = await call.run(reads.list_, {"limit": 1})
         fields["newest"] = iso_time(newest.rows[0].created_at) if newest.rows else None
-        lines.append(f"newest memory: {fields['newest'] or 'none'}")
+        shown = local_time(fields["newest"], call.zone) if newest.rows else "none"
+        lines.append(f"newest memory: {shown}")
     fields["permissions"] = sorted(credential.permissions)
+    lines.append(f"role {credential.role}, with the permissions {', '.join(fields['permissions'])}")
     fields["audience"] = audience(call)
     lines.append(fields["audience"])
     if Permission.DIAGNOSTICS in credential.permissions:

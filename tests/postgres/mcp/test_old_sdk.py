@@ -1,17 +1,13 @@
-"""Beside mcp 1, the MCP server says what to do. tests/install has the real package."""
+"""Beside mcp 1, `/mcp` says what to do. tests/install has the real package."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 
-from node.cli.hook_checks import check_hooks
-from node.cli.main import cli
 from node.mcp.catalog import HEADERS as FROM_COMMAND
 from node.mcp.sdk_version import REQUIREMENT, sdk_fault
-from node.process.workspace import Workspace
 from tests.support.installing import project_of
 from tests.support.mcp_calls import HEADERS
 from tests.support.services import Edge, edge
@@ -60,30 +56,8 @@ async def test_the_route_answers_with_an_error_that_hosts_show(
 
 
 @pytest.mark.usefixtures("mcp_1")
-async def test_the_command_of_another_environment_can_call_tools(edge: Edge) -> None:
+async def test_the_command_can_call_tools(edge: Edge) -> None:
     params = {"name": "remember", "arguments": {"content": "Alice likes tea"}}
     body = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}
     answer = await edge.post("/mcp", body, headers=dict(FROM_COMMAND))
     assert answer.json()["result"]["structuredContent"]["id"]
-
-
-@pytest.mark.usefixtures("mcp_1")
-def test_the_command_fails_before_it_creates_a_workspace(tmp_path: Path) -> None:
-    done = CliRunner().invoke(cli, ["mcp", "--start", "--path", str(tmp_path / "new")])
-    assert (done.exit_code, done.stdout) == (1, "")
-    assert "mcp 1.30.0" in done.stderr
-    assert REMEDY in done.stderr
-    assert not (tmp_path / "new").exists()
-
-
-@pytest.mark.usefixtures("mcp_1")
-def test_setting_up_the_server_warns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("HOME", str(tmp_path))
-    for name in ("CLAUDE_CONFIG_DIR", "CODEX_HOME"):
-        monkeypatch.delenv(name, raising=False)
-    (tmp_path / "agent.yaml").touch()
-    for command in (["mcp", "--print", "cursor"], ["hooks", "install", "codex"]):
-        done = CliRunner().invoke(cli, [*command, "--path", str(tmp_path)])
-        assert (done.exit_code, REMEDY in done.stderr) == (0, True)
-    (found,) = check_hooks(Workspace(tmp_path))
-    assert (found.verdict, REMEDY in found.todo) == ("warning", True)

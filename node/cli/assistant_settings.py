@@ -8,10 +8,10 @@ from __future__ import annotations
 import json
 import os
 import shlex
-from collections.abc import MutableMapping, Sequence
+from collections.abc import Iterator, MutableMapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from node.cli.command_group import Failure
 from storage.durable_files import write_file
@@ -45,12 +45,22 @@ def install_options(program: list[str]) -> list[str]:
     return [each for each in options if not each.startswith(implied)]
 
 
+class InstalledHook(NamedTuple):
+    """An entry of a settings file, with its place among the groups of its event."""
+
+    event: str
+    group_index: int
+    index_in_group: int
+    matcher: object
+    entry: dict[str, Any]
+
+
 class HookSettings:
     """A JSON file with hooks. Raises Failure if it could not be written back unharmed."""
 
     def __init__(self, file: Path) -> None:
         self.file = file
-        self._content = _read(file)
+        self._content = read_settings(file)
         events = self._content.get("hooks", {})
         if not isinstance(events, dict) or not all(isinstance(x, list) for x in events.values()):
             raise Failure(
@@ -65,13 +75,21 @@ class HookSettings:
     def programs(self) -> dict[str, list[str]]:
         """By event, the arguments of the hook of mnemesh: Python, its options and the script's."""
         found = {}
-        for event, groups in self._content.get("hooks", {}).items():
-            for entry in filter(_is_ours, (each for one in groups for each in _entries(one))):
-                try:
-                    found[event] = shlex.split(entry["command"].removesuffix(" || true"))
-                except ValueError:  # edited by hand
-                    found[event] = entry["command"].split()
+        for hook in self.own_hooks():
+            command = hook.entry["command"]
+            try:
+                found[hook.event] = shlex.split(command.removesuffix(" || true"))
+            except ValueError:  # edited by hand
+                found[hook.event] = command.split()
         return found
+
+    def own_hooks(self) -> Iterator[InstalledHook]:
+        """The hooks of mnemesh."""
+        for event, groups in self._content.get("hooks", {}).items():
+            for group_index, group in enumerate(groups):
+                for index, entry in enumerate(_entries(group)):
+                    if _is_ours(entry):
+                        yield InstalledHook(event, group_index, index, group.get("matcher"), entry)
 
     def add(self, events: Sequence[str], program: Sequence[str]) -> None:
         """Replace the hooks of mnemesh."""
@@ -139,7 +157,7 @@ class ServerSettings:
             keys = ("projects", str(folder.resolve().parent), *keys)
         else:
             file = (folder.parent if folder.name == ".claude" else folder) / ".mcp.json"
-        table = content = _read(file)
+        table = content = read_settings(file)
         for key in (*keys, SERVER):
             table = table.get(key, {})
             if not isinstance(table, MutableMapping):
@@ -187,7 +205,8 @@ class ServerSettings:
         _write(self.file, self._content)
 
 
-def _read(file: Path) -> MutableMapping[str, Any]:
+def read_settings(file: Path) -> MutableMapping[str, Any]:
+    """The content of a TOML or JSON file; empty if it is missing. Raises Failure."""
     import tomlkit
 
     try:

@@ -20,8 +20,8 @@ from node.cli.assistant_settings import (
     default_settings,
     install_options,
 )
+from node.cli.codex_approval import approval_problem
 from node.cli.command_group import Failure, with_path
-from node.mcp.sdk_version import sdk_fault
 from node.process.workspace import Workspace
 
 
@@ -67,8 +67,8 @@ def _check(harness: str, settings: HookSettings, workspace: Workspace) -> CheckR
         return CheckResult("hooks", "warning", text, "remove disableAllHooks from that file")
     if not servers.entry and "--no-mcp" not in given:
         return CheckResult("hooks", "warning", f"{harness} has the hooks, but no MCP server", again)
-    if servers.is_ours and (fault := sdk_fault()):
-        return CheckResult("hooks", "warning", f"{harness} cannot start the MCP server", fault)
+    if harness == "codex" and (problem := approval_problem(settings)):
+        return CheckResult("hooks", "warning", *problem)
     if workspace.running_pid() is None and autostart.options_of(str(workspace.root)) is None:
         text = f"the hooks of {harness} do not start the stopped node, so turns wait"
         start = with_path("mnemesh up --detach", workspace)

@@ -13,6 +13,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from mnemesh import hook
+from node.cli.assistant_settings import HookSettings, InstalledHook
+from node.cli.codex_approval import APPROVE, hash_of
 from node.cli.hook_checks import check_hooks
 from node.cli.main import cli
 from node.process.workspace import Workspace
@@ -88,7 +90,34 @@ def test_doctor_gives_the_command_that_updates_an_earlier_installation(
     (found,) = check_hooks(Workspace(home))
     assert (found.verdict, "--agent=ann --share" in found.todo) == (verdict, True)
     assert hooks(*shlex.split(found.todo.split("`")[1])[2:]).exit_code == 0
-    assert [each.verdict for each in check_hooks(Workspace(home))] == ["ok"]
+    (found,) = check_hooks(Workspace(home))
+    assert found.todo == APPROVE
+
+
+def test_doctor_says_what_to_do_until_codex_runs_the_hooks(home: Path) -> None:
+    def said() -> str:
+        (found,) = check_hooks(Workspace(home))
+        return f"{found.verdict}: {found.text}"
+
+    (home / "agent.yaml").touch()
+    hooks("install", "codex", "--path", home)
+    assert said().startswith("warning: codex does not run the hook for SessionStart, which you")
+    file, config = home / ".codex" / "hooks.json", home / ".codex" / "config.toml"
+    keys = ("session_start", "user_prompt_submit", "stop", "session_end")
+    with config.open("a") as stream:
+        for key, each in zip(keys, HookSettings(file).own_hooks(), strict=True):
+            stream.write(f'[hooks.state."{file}:{key}:0:0"]\ntrusted_hash = "{hash_of(each)}"\n')
+    assert said() == "ok: codex has the hooks and the MCP server"
+    config.write_text(f"{config.read_text()}enabled = false\n")
+    assert said().endswith("SessionEnd, which is turned off")
+    hooks("install", "codex", "--path", home, "--max-tokens", 2000)
+    assert said().endswith("which has changed since you approved it")
+
+
+def test_a_hook_has_the_hash_that_codex_records() -> None:
+    entry = {"type": "command", "command": "python /opt/mnemesh/hook.py || true", "timeout": 3}
+    of_codex_0_177 = "sha256:38606387d161e3fcb2917ea08aaec6338e6ab28a315fe9841245748801e5b124"
+    assert hash_of(InstalledHook("SessionStart", 0, 0, None, entry)) == of_codex_0_177
 
 
 def test_an_older_node_still_gives_contexts_and_is_reported(

@@ -37,6 +37,8 @@ from storage.errors import is_disk_full
 
 PORT: Final = 3850
 STOP_S: Final = 30
+LOCK_S: Final = 10
+"""A starting node locks its workspace within this time, unless it has failed."""
 PAUSE_S: Final = 0.05
 READY: Final = ("ready:", "standby:")
 PROGRESS: Final = ("peers:", "http:", "agents:", *READY)
@@ -301,6 +303,10 @@ def up(
     if detach:
         roles = {"--standby": standby, "--reader": reader}
         options = [option for option, is_given in roles.items() if is_given]
+        has_options = bool(options) or any(each is not None for each in (port, bind, readers))
+        if not has_options and (pid := _started_by_hook(workspace)):
+            click.echo(f"ready: a coding assistant's hook has just started the node, as pid {pid}")
+            return
         click.get_current_context().exit(start_detached(workspace, options=options))
     if background == "on-demand":
         stop_when_unused(workspace.root)
@@ -358,6 +364,21 @@ def _options_for_hooks() -> list[str] | None:
         name: os.environ.get(f"MNEMESH_{name.upper()}") for name in ("port", "bind", "readers")
     }
     return [f"--{name}={value}" for name, value in given.items() if value]
+
+
+def _started_by_hook(workspace: Workspace) -> int | None:
+    """Wait for a node that a hook has begun to start; its pid, or None if none becomes ready."""
+    attempt = workspace.root / autostart.ATTEMPT  # the node removes it when it is ready
+    try:
+        began = attempt.stat().st_mtime
+    except OSError:
+        return None
+    while attempt.exists():
+        patience_s = autostart.RETRY_S if workspace.running_pid() else LOCK_S
+        if not 0 <= time.time() - began < patience_s:
+            return None
+        time.sleep(PAUSE_S)
+    return workspace.running_pid()
 
 
 def start_detached(

@@ -22,6 +22,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from mnemesh import BlockingClient
+from mnemesh.assistants import autostart
 from mnemesh.versions import VERSION
 from node.cli.main import cli
 from ops.mesh.mesh_run import counter, wait_until
@@ -54,6 +55,17 @@ def test_a_second_process_on_one_workspace_is_refused(node: Node) -> None:
     assert done.returncode == 1
     assert f"workspace is in use by pid {node.process.pid}" in done.stderr
     assert node.api.get("/ready")["ready"] is True
+
+
+def test_up_waits_for_a_node_that_a_hook_has_begun_to_start(node: Node) -> None:
+    node.stop()
+    autostart.start(str(node.workspace))
+    try:
+        done = node.command("up", "--detach", timeout=90)
+        assert (done.returncode, done.stdout[:6]) == (0, "ready:"), done.stderr
+        assert node.command("remember", "Alice likes tea").returncode == 0
+    finally:
+        node.command("down", timeout=90)
 
 
 def test_commands_and_the_client_say_that_an_older_node_must_be_restarted(

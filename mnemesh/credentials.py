@@ -91,8 +91,7 @@ _NOT_SECRET = (
 # --- by name --------------------------------------------------------------------------------------
 
 _PASSWORD = frozenset(
-    {"password", "passwd", "passphrase", "passcode", "pass", "pwd", "pw", "psk", "passwort"}
-    | {"kennwort", "contraseña", "senha", "passe", "wachtwoord", "пароль", "パスワード", "密码"}
+    {"password", "passwd", "passphrase", "passcode", "pass", "pwd", "pw", "psk", "passe"}
 )
 _TOKEN = frozenset({"token", "secret", "credential", "credentials", "creds", "apikey", "pat"})
 _WEAK = frozenset(
@@ -117,16 +116,16 @@ _ABOUT = frozenset(
     | {"fingerprint", "commit", "state", "status", "range", "index", "str"}
 )
 """After a telling word, these make a name one about a secret: `TOKEN_URL`, `password_file`."""
-_TELLING = (
-    r"pass|pw|psk|token|secret|cred|cookie|salt|key|auth|sig\b|sess|pat\b"
-    r"|kennwort|contraseña|senha|wachtwoord|пароль|パスワード|密码"
-)
-_ODD_CASES = "\u0130\u0131\u017f\u1c82"
-"""Forms of i, s and the Cyrillic o that `re.IGNORECASE` takes for these letters, unlike `lower`."""
+_TELLING = r"pass|pw|psk|token|secret|cred|cookie|salt|key|auth|sig\b|sess|pat\b"
+_ODD_CASES = "\u0130\u0131\u017f"
+"""Forms of i and s that `re.IGNORECASE` takes for these letters, unlike `lower`."""
 _WORDS = r"[A-Z]?[a-zñ]+|[A-Z]+(?![a-z])|\d+"
+_UNSPACED = r"\u0e00-\u0e7f\u3000-\u9fff\uac00-\ud7af\uff00-\uffef"
+"""Thai, Chinese, Japanese and Korean, whose words may follow a password without a space."""
+_FIRST_UNSPACED = "\u0e00"
 _VALUE = (
     r"""(?P<value>(?P<quote>\\?["'`])(?:(?!(?P=quote)).){1,500}(?P=quote)"""
-    r"""|[^\s"'`\\\u3000-\u9fff\uff00-\uffef]{1,2000})"""
+    r"""|[^\s"'`\\UNSPACED]{1,2000})"""
 )
 _AFTER_NAME = (
     r"""(?:(?P<element>(?:</\w{1,20}>\s{0,40}<value|"|(?: [^<>\n]{0,200})?)>"""
@@ -157,11 +156,59 @@ _PREDICATE = (
 )
 """What is said about a password, as opposed to the password."""
 
+# --- by a word in a sentence ----------------------------------------------------------------------
+
+_ASCII_WORDS = (
+    *("password", "passphrase", "passwort", "kennwort", "wachtwoord", "de passe", "mdp", "senha"),
+    *("palavra-passe", "contrasena", "contrasenya", "clave", "parola", "haslo", "heslo", "geslo"),
+    *("lozink", "passord", "adgangskode", "kodeord", "salasan", "sifre", "sandi", "nenosiri"),
+)
+_OTHER_WORDS = (
+    *("contraseña", "hasło", "hasła", "lösenord", "jelszó", "jelszav", "şifre", "parolă"),
+    *("slaptažod", "mật khẩu", "парол", "лозинк", "κωδικ", "סיסמ", "كلمة المرور", "كلمة السر"),
+    *("كلمة مرور", "رمز عبور", "گذرواژه", "पासवर्ड", "পাসওয়ার্ড", "รหัสผ่าน", "パスワード", "暗証番号"),
+    *("密码", "密碼", "口令", "비밀번호", "비번", "패스워드", "암호"),
+)
+"""The words for a password, or the stems that their inflections share."""
+_AMBIGUOUS_WORDS = ("mdp", "clave", "parola", "sandi", "κωδικ", "암호")
+"""These also mean a key, a word, a code or a name, so what follows must look like a password."""
+_INSIDE_OTHER_WORDS = ("mdp", "clave", "senha", "sandi", "haslo", "heslo", "geslo")
+"""These count only at the start of a word, unlike "passwort" in "Datenbankpasswort"."""
+_OF = (
+    r"for|of|on|to|für|fuer|von|vom|zum|zur|des|der|voor|van|de|du|pour|del|della|di|per|para|do|da"
+    r"|dla|pro|för|til|till|pentru|untuk|cho|của|от|для|к|від|до|на|за"
+)
+"""Prepositions, as in "the password for staging"."""
+_IS = (
+    r"is|ist|lautet|war|est|c['’]est|sera|es|será|era|é|è|e|to|je|jest|är|er|on|este|adalah|là|это"
+    r"|теперь|будет|був|це|είναι|היא|هي|هو"
+)
+_MARK = r":(?!\d\d\b)|：|\s[-–—=]\s|->|→"
+_LINK = (
+    rf"(?:(?P<mark>{_MARK})|(?<!\w)(?P<verb>(?i:{_IS}))(?=[\s:])|[是为為はが는은]|คือ)"
+    r"(?::|\*\*)?\s{0,8}"
+)
+"""What leads to the password after its name."""
+_LINK_BACK = (
+    rf"(?:\s(?:[-–—]|(?i:{_IS}|as|als|como|comme|come|jako|som|как))\s(?:\S+\s){{0,4}}?\w*"
+    r"|\s?[是がを][^\s，、]{0,12})\Z"
+)
+"""What leads from a password to its name, as in "… ist das Passwort"."""
+_SENTENCE_END = r"[.?;](?:\s|\Z)|[。！？；]|(?<![:：\s])[ \t\r]*\n"
+_TERM = (
+    r"(?i:[bs]crypt|argon2\w*|oauth2?|[a-z]+-?\d+(?:\.\d+)+|\d+-?[a-z]{1,8})"
+    r"|.*(?:[_/\\(\[{]|\w\.\w).*"
+)
+"""Algorithms, versions, amounts, identifiers and addresses, which stand near the word too."""
+SENTENCE_CHARS = 100
+"""How far a password may be from its name."""
+
 
 def without_credentials(text: str) -> str:
     """The text with each credential replaced by REDACTED."""
     lower = text.lower()
-    spans = sorted([*_by_format(text), *_by_context(text, lower), *_by_name(text, lower)])
+    named = [*_by_name(text, lower), *_by_word(text, lower)]
+    spans = sorted([*_by_format(text), *_by_context(text, lower), *named])
     kept = []
     done = 0
     for start, end in spans:
@@ -283,6 +330,109 @@ def _by_name(text: str, lower: str) -> Iterator[Span]:
                 yield start - len(near) + found.start(1), start - len(near) + found.end(1)
 
 
+def _by_word(text: str, lower: str) -> Iterator[Span]:
+    """Passwords near a word for them in any language, whatever the order of the sentence."""
+    words = _ASCII_WORDS if text.isascii() else (*_ASCII_WORDS, *_OTHER_WORDS)
+    if len(lower) != len(text):  # the lower case of this letter has two characters
+        lower = text.replace("\u0130", "I").lower()
+    for word in words:
+        end = 0
+        while (start := lower.find(word, end)) >= 0:
+            end = start + len(word)
+            if not (word in _INSIDE_OTHER_WORDS and text[start - 1 : start].isalpha()):
+                yield from _near_word(text, word, start)
+
+
+def _near_word(text: str, word: str, start: int) -> list[Span]:
+    """The passwords that belong to the word for them at `start`."""
+    end = start + len(word)
+    ending = re.match(r"[^\W\d_]*+(?:[_-][\w-]*)?", text[end : end + 60])
+    is_spaced = word < _FIRST_UNSPACED
+    suffix = ending[0] if ending and is_spaced else ""
+    if _kind_of(f"password_{suffix}", "") != "password":  # such as `SENHA_HASH`
+        return []
+    end += len(suffix)
+    is_english = word in _PASSWORD  # `_by_name` has seen its settings, and code is full of it
+    if is_english and (suffix or text[start - 1 : start].strip(" \n*(")):
+        return []
+    is_certain = word not in _AMBIGUOUS_WORDS
+    if is_certain and not is_english and (span := _value_after(text, start, end, "password")):
+        return [span]
+    sentence_end = re.compile(_SENTENCE_END)
+    stop = sentence_end.search(text, end, end + SENTENCE_CHARS)
+    last = stop.start() if stop else end + SENTENCE_CHARS
+    first = max(start - SENTENCE_CHARS, 0)
+    first = max([first, *(each.end() for each in sentence_end.finditer(text, first, start + 1))])
+    linked = [
+        *_linked_after(text, end, last, is_certain=is_certain),
+        *_linked_before(text, first, start),
+    ]
+    if linked or is_english or not is_certain:
+        return linked
+    return [*_unlinked(text, first, start), *_unlinked(text, end, last)]
+
+
+def _linked_after(text: str, end: int, last: int, *, is_certain: bool) -> Iterator[Span]:
+    """As in "Пароль от базы: …"."""
+    says_whose = is_certain and re.compile(rf"(?i) (?:{_OF}) ").match(text, end)
+    for link in re.compile(_LINK).finditer(text, end, last):
+        found = _value_pattern(text, end).match(text, link.end())
+        if found is None:
+            continue
+        value = _trimmed(found)
+        value_end = found.start() + len(value)
+        ends_sentence = re.compile(r"\.?[ \t\r]*(?:\n|\Z)").match(text, value_end)
+        if says_whose and link["mark"] and ends_sentence and re.fullmatch("[A-Za-z]{6,}", value):
+            is_secret = not re.fullmatch(f"{_PREDICATE}|{_TERM}|{_CODE}", value.lower())
+        elif says_whose and ends_sentence:
+            is_secret = _is_spoken_secret(value, "password", is_after_verb=True)
+        else:
+            is_secret = _looks_like_password(value)
+        if is_secret:
+            yield found.start(), value_end
+
+
+def _linked_before(text: str, first: int, start: int) -> Iterator[Span]:
+    """As in "… ist das Passwort"."""
+    for found in _value_pattern(text, first).finditer(text, first, start):
+        value = _trimmed(found)
+        if _looks_like_password(value) and re.compile(_LINK_BACK).match(text, found.end(), start):
+            yield found.start(), found.start() + len(value)
+
+
+def _unlinked(text: str, first: int, last: int) -> Iterator[Span]:
+    """Words that can hardly be anything else, as in "veritabanı şifresi …"."""
+    for found in _value_pattern(text, first).finditer(text, first, last + SENTENCE_CHARS):
+        value = _trimmed(found)
+        has_both_cases = not (value.islower() or value.isupper() or value.isdigit())
+        is_strong = has_both_cases or re.search(r"[!@#$%^&*]", value)
+        if found.start() < last and is_strong and _looks_like_password(value):
+            yield found.start(), found.start() + len(value)
+
+
+def _value_pattern(text: str, at: int, before: str = "") -> re.Pattern[str]:
+    """`_VALUE` for a place in a text, without `_UNSPACED` if possible: that is slow to compile."""
+    near = text[at : at + 2_500]
+    is_spaced = near.isascii() or max(near) < _FIRST_UNSPACED
+    return re.compile(before + _VALUE.replace("UNSPACED", "" if is_spaced else _UNSPACED))
+
+
+def _trimmed(found: re.Match[str]) -> str:
+    """A match of `_VALUE` without the punctuation of its sentence."""
+    return found["value"] if found["quote"] else found["value"].rstrip(".,;:)?»”।")
+
+
+def _looks_like_password(value: str) -> bool:
+    bare = value.strip("\\\"'`*«“„")
+    if len(bare) < 6 or bare.isalpha() or " " in bare or re.fullmatch(_TERM, bare):
+        return False
+    return _is_spoken_secret(bare, "password", is_after_verb=False)
+
+
+def _is_word_for_password(name: str) -> bool:
+    return name.lower() in (*_PASSWORD, *_ASCII_WORDS, *_OTHER_WORDS)
+
+
 def _name_around(text: str, start: int, end: int) -> Span:
     def is_part(at: int) -> bool:
         return (
@@ -310,7 +460,7 @@ def _kind_of(name: str, before: str) -> str | None:
             return "weak" if at < len(words) - 1 and _kind_of("_".join(words[:at]), "") else None
         if name.lower() == "pass":  # mostly the verb
             return "weak"
-        if word in _PASSWORD or word.endswith(("password", "passwd", "passwort")):
+        if word in _PASSWORD or word.endswith(("password", "passwd")):
             return "password"
         if word in _TOKEN or word.endswith(("token", "secret", "apikey", "secretkey", "accesskey")):
             return None if previous in _OTHER_KEYS else "token"
@@ -325,7 +475,7 @@ def _value_after(text: str, start: int, end: int, kind: str) -> Span | None:
     """The secret that follows the name between `start` and `end`."""
     name = text[start:end]
     mark = text[max(start - 1, 0) : start]
-    found = re.compile(_AFTER_NAME + _VALUE).match(text, end)
+    found = _value_pattern(text, end, _AFTER_NAME).match(text, end)
     if found and not (found["element"] and mark not in '<:">'):
         value = found["value"]
         if found["element"]:
@@ -356,11 +506,11 @@ def _value_after(text: str, start: int, end: int, kind: str) -> Span | None:
         kind = "token"
     elif kind == "weak" and name.lower() != "key":
         return None
-    found = re.compile(_SENTENCE + _VALUE).match(text, end)
+    found = _value_pattern(text, end, _SENTENCE).match(text, end)
     if found:
         value = found["value"] if found["quote"] else found["value"].rstrip(".,;:)?")
         is_last = value != found["value"] or text[found.end() : found.end() + 1] in "\r\n"
-        is_statement = found["verb"] in ("is", "ist", "lautet") and name.lower() in _PASSWORD
+        is_statement = found["verb"] in ("is", "ist", "lautet") and _is_word_for_password(name)
         is_word = is_last and is_statement and len(value) > 5 and value.isalpha()
         if (is_word and not re.fullmatch(_PREDICATE, value.lower())) or _is_spoken_secret(
             value, kind, is_after_verb=bool(found["verb"])

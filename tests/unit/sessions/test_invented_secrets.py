@@ -69,6 +69,27 @@ PASSWORD_PLACES: Final = (
     *("log in as ann with password {} and retry", "das Passwort lautet {}", "pw: {}"),
     *("define('DB_PASSWORD', '{}');", 'source.setPassword("{}");', "**Password:** {}"),
 )
+SENTENCES: Final = (
+    *("Пароль от базы: {}", "{} — это пароль от базы", "Войди с паролем {} и проверь"),
+    *("Пароль до бази даних - {}", "{} ist das Passwort", "Das Datenbankpasswort lautet {}"),
+    *("Das Passwort für server01 ist {}", "Ich habe das Kennwort auf {} geändert"),
+    *("Le mot de passe du serveur de test : {}", "mdp admin : {}", "Usa {} como contraseña"),
+    *("La clave de la base de datos es {}", "A senha do banco é {}", "DB_HASLO={}"),
+    *("La password del database è {}", "Het wachtwoord van de database is {}"),
+    *("Hasło do bazy danych to {}", "Heslo k databázi je {}", "Lösenordet till databasen är {}"),
+    *("Tietokannan salasana on {}", "Az adatbázis jelszava {}", "İşte veritabanı şifresi {}"),
+    *("Kata sandi basis data adalah {}", "Mật khẩu cơ sở dữ liệu là {}"),
+    *("Ο κωδικός της βάσης είναι {}", "הסיסמה של השרת היא {}", "كلمة المرور للخادم هي {}"),
+    *("डेटाबेस का पासवर्ड {} है", "รหัสผ่านฐานข้อมูลคือ{}ครับ", "데이터베이스 비밀번호는 {}입니다"),
+    *(
+        "資料庫的密碼改成{}了",
+        "{}是数据库的密码",
+        "パスワードを{}に変更しました",
+        "{}がパスワードです",
+    ),
+    *("Password (staging): {}", "admin password -> {}", "{} is the staging db admin password"),
+    *("Пароль от тестовой базы:\n{}", "The password Ann gave me yesterday is {}"),
+)
 LOG_LINES: Final = (
     "commit {sha} Merge pull request #{n} from acme/fix-token-refresh",
     "INFO request_id={uuid} user={n} path=/api/tokens/{uuid} status=200",
@@ -181,3 +202,45 @@ def test_other_scripts_do_not_shift_what_is_removed(before: str) -> None:
 def test_a_short_code_is_found_as_far_from_its_label_as_it_may_stand() -> None:
     assert has_secret(f"Here is my security code{' ' * 25}123")
     assert not has_secret(f"Here is my security code{' ' * 26}123")
+
+
+@pytest.mark.parametrize("place", SENTENCES)
+@pytest.mark.parametrize("password", ["Otter41Lantern", "Winter2026!", "x7#kQ9vLp2"])
+def test_a_password_is_found_in_any_language_and_order(place: str, password: str) -> None:
+    assert without_credentials(place.format(password)) == place.format(REDACTED)
+
+
+@pytest.mark.parametrize(
+    ("place", "password"),
+    [
+        ("Пароль от базы: {}", "swordfish"),
+        ("Пароль от базы: {}", "Выдра2026"),
+        ("Passwort für die Datenbank: {}", "Sonnenblume"),
+        ("Hasło do bazy to {}", "83920174"),
+        ("数据库密码为{}，请保密", "hunter2"),
+        ("{} ist das Passwort", "hunter2"),
+    ],
+)
+def test_a_plain_password_is_found_where_the_sentence_points(place: str, password: str) -> None:
+    assert without_credentials(place.format(password)) == place.format(REDACTED)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Das Passwort für server01 habe ich vergessen.",
+        "Пароль хранится в базе как хеш: bcrypt",
+        "Пароль от базы лежит в файле .env.local, поле DB_PASSWORD",
+        "密码使用 AES-256 加密，长度至少为 12 位",
+        "パスワードは必須です。Python3 で確認します",
+        "La clave primaria es user_id y la palabra clave: async",
+        "La parola chiave: return",
+        "Ele desenha: casas",
+        "SENHA_MIN_LENGTH=12 HASLO_FILE=/run/secrets/db1",
+        "비밀번호는 argon2id 로 저장합니다",
+        "Password reset for the admin: implemented",
+        "Le mot de passe est trop court. Ubuntu24 le refuse.",
+    ],
+)
+def test_talk_about_passwords_stays(text: str) -> None:
+    assert without_credentials(text) == text

@@ -355,6 +355,22 @@ def _titles(piece: Piece, file_title: str) -> tuple[str, ...]:
     return (file_title, *titles) if piece.is_untitled and not is_named else titles
 
 
+def _hides_file_name(piece: Piece, file_title: str) -> bool:
+    """Whether a document has a title of its own that lacks words of its file's name.
+
+    The name is not among `_titles`, whose length decides where a long section is cut. If a cut
+    moved, the text of a forgotten part would come back in its neighbour.
+    """
+    is_whole_file = piece.conversation is None  # unlike a document in an export of chats
+    if piece.is_untitled or not (piece.is_section and is_whole_file):
+        return False
+    return not _words(file_title) <= _words(" ".join(piece.titles[:1]))
+
+
+def _words(title: str) -> set[str]:
+    return {*re.findall(r"[^\W_]+", compose(title).casefold())}
+
+
 def _parts(piece: Piece, file_title: str, model_tokens: int | None) -> Iterator[Piece]:
     """The piece, or its parts if the model would not read all of a section."""
     is_named = not piece.fields.keys().isdisjoint(("id", "source_id", "idempotency_key"))
@@ -375,9 +391,10 @@ def _body(piece: Piece, file_title: str, extras: Mapping[str, Any]) -> dict[str,
     body["content"] = piece.whole or piece.text
     if titles:
         section = " > ".join(titles)
-        body["content"] = f"{section}\n\n{body['content']}"
+        heading = f"{file_title} > {section}" if _hides_file_name(piece, file_title) else section
+        body["content"] = f"{heading}\n\n{body['content']}"
         body["metadata"] = {"section": section} | body.get("metadata", {})
-    if "id" not in body:
+    if "id" not in body and "transcript" not in body:  # the hooks store a text as it is
         body["content"] = _with_joined_accents(body["content"])
     if extras.get("project"):
         body["to_project"] = extras["project"]

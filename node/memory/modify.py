@@ -388,7 +388,15 @@ def changes_from(
         elif given.ttl is None and (expires_at is None or "expires_at" in last):
             changes = replace(changes, expires_at=None)  # a person may have set it
     kept: dict[str, Any] = {name: None for name in SOURCE_FIELDS if last.get(name) == now[name]}
+    if last and given.previous_source_ids and _would_undo_edit(old, text.given, last["content"]):
+        kept["content"] = None
     return replace(changes, **kept)
+
+
+def _would_undo_edit(old: Memory, text: str, last_digest: bytes) -> bool:
+    """Whether a person has edited a memory, and its imported text has only gained the file name."""
+    without_file_name = text.partition(" > ")[2]
+    return field_digest(without_file_name) == last_digest != field_digest(old.content)
 
 
 def _following_file(

@@ -143,3 +143,47 @@ async def test_a_sync_of_a_missing_folder_deletes_only_what_has_moved(
     assert ("1 deleted" in told.stdout, "are kept: 1" in told.stderr) == (True, True)
     assert [row["content"] for row in await stored(served)] == ["moved", "unmounted"]
     assert "does not exist" in (await run(served, "import", f"{notes}2", *SYNC)).stderr
+
+
+async def test_a_note_with_its_own_title_is_found_by_its_file_name(served, tmp_path: Path) -> None:
+    notes = {
+        "ADR-017.md": "# Use one queue\nTwo queues doubled the alerts.",
+        "ADR-018.md": "---\ntitle: Keep the cache\n---\nIt saves a second.",
+        "drop-the-proxy.md": "# Drop the proxy\nNobody uses it.",
+    }
+    await done(served, "import", write(tmp_path, notes))
+    for query, start in (
+        ("ADR-017", "ADR-017 > Use one queue\n"),
+        ("ADR-018", "ADR-018 > Keep the cache\n"),
+        ("drop-the-proxy", "Drop the proxy\n"),
+    ):
+        found = (await served.post("/api/memory/recall", {"query": query})).json()
+        assert found["results"][0]["content"].startswith(start)
+
+
+async def test_decisions_hold_when_notes_gain_their_file_names(
+    served: Edge, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sections = {
+        "safe": CODE,
+        "alarm": "The alarm is off on Sundays.",
+        "key": "The spare one is under the mat.",
+        "rent": "It is due on the third.",
+        "wifi": "Guests may use it.",
+        "plants": "Ann waters them.",
+    }
+    body = "".join(f"## {name}\n{text}\n" for name, text in sections.items())
+    notes = write(tmp_path / "notes", {"ADR-017.md": f"# Office\n{body}"})
+    with monkeypatch.context() as release_0_8:
+        release_0_8.setattr("node.importing.sources._hides_file_name", lambda *_: False)
+        await done(served, "import", notes)
+    await done(served, "forget", await id_of(served, "safe"), "--yes")
+    await done(served, "modify", await id_of(served, "alarm"), "--visibility", "private")
+    await done(served, "modify", await id_of(served, "spare"), "--visibility", "archived")
+    await done(served, "modify", await id_of(served, "rent"), "Ask Ann for the rent.")
+    before = {row["id"]: row["visibility"] for row in await stored(served)}
+    for _ in range(2):
+        await done(served, "import", notes, *SYNC)
+        assert {row["id"]: row["visibility"] for row in await stored(served)} == before
+        assert await having(served, "4711") == await having(served, "third") == []
+        assert len(await having(served, "ADR-017 > Office > plants")) == 1

@@ -56,7 +56,7 @@ async def test_a_changed_file_replaces_the_text_and_keeps_the_rest(
     file.write_text(FIRST.replace("Friday", "Tuesday"))
     assert (await done(served, *command))["updated"] == 1
     (now,) = (await done(served, "list"))["memories"]
-    assert (now["content"], now["tags"]) == ("Deploys\n\nDeploys run on Tuesday.", [])
+    assert (now["content"], now["tags"]) == ("notes > Deploys\n\nDeploys run on Tuesday.", [])
 
 
 async def test_a_change_to_the_text_of_the_source_is_kept_when_the_source_follows(

@@ -216,9 +216,10 @@ def test_a_guessed_order_in_a_chat_is_reported_and_can_be_overridden() -> None:
 # --- documents ------------------------------------------------------------------------------------
 
 
-def test_the_file_name_heads_a_note_without_a_title() -> None:
+def test_the_file_name_heads_a_note_unless_its_title_has_it() -> None:
     assert Read("Roof plan.md", "## Cost\nHigh").texts == ["Roof plan > Cost\n\nHigh"]
-    assert Read("Roof plan.md", "# Roof\nHigh").texts == ["Roof\n\nHigh"]
+    assert Read("Roof plan.md", "# Roof\nHigh").texts == ["Roof plan > Roof\n\nHigh"]
+    assert Read("roof-plan.md", "# The roof plan\nHigh").texts == ["The roof plan\n\nHigh"]
     assert Read("Roof plan.md", "---\ncost: high\n---\n").texts == ["Roof plan\n\ncost: high"]
 
 

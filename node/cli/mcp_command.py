@@ -204,6 +204,8 @@ def mcp(
                 "this command is meant to be launched by an MCP client; use --print to show its "
                 "configuration"
             )
+        for library in ("trio", "anyio"):  # httpcore does without, which halves the first request
+            sys.modules.setdefault(library, None)  # type: ignore[arg-type]
         on_demand = None
         if start:
             path = str(find_workspace(path).root)

@@ -19,10 +19,8 @@ class Assistant:
         (self._folder / ".git").mkdir(parents=True, exist_ok=True)
         server = json.loads((host.home / ".claude.json").read_text())["mcpServers"]["mnemesh"]
         self._server = self._start([server["command"], *server["args"]], server.get("env", {}))
-        hello = {"name": "claude-code", "version": "1"}
-        self.instructions = self._request(
-            "initialize", protocolVersion="2025-11-25", capabilities={}, clientInfo=hello
-        )["instructions"]
+        hello = {"name": "assistant", "version": "1"}  # Claude Code would not get the fields
+        self._request("initialize", protocolVersion="2025-11-25", capabilities={}, clientInfo=hello)
         self._send(method="notifications/initialized")
 
     def call(self, tool: str, arguments: dict[str, Any]) -> tuple[str, dict[str, Any]]:

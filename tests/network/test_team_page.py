@@ -61,7 +61,7 @@ def test_assistants_behind_nat_share_correct_and_forget(network: Network) -> Non
     with ExitStack() as stack:
         team = {each.name: stack.enter_context(closing(Assistant(each))) for each in laptops}
         ann, bob = team.values()
-        assert 'shared with everyone in the project "team"' in ann.instructions
+        assert 'shared with everyone in the project "team"' in ann.call("memory_status", {})[0]
         ann.hook("UserPromptSubmit", prompt=PROMPT)
         ann.call("remember", {"content": NOTE, "private": True})
 

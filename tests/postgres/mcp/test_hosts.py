@@ -69,6 +69,13 @@ async def test_the_text_has_what_a_model_needs_to_change_a_memory(edge: Edge) ->
     assert "it said: Tea" in text
 
 
+def test_the_handshake_names_the_audience_of_a_running_node(monkeypatch) -> None:
+    monkeypatch.setattr("node.mcp.stdio_server.AUDIENCE_S", 60)
+    status = {"result": {"structuredContent": {"audience": "The team reads it."}}}
+    greeting = Server(lambda _: status, read_only=False).respond("initialize", handshake("mcp"))
+    assert greeting["result"]["instructions"].endswith("The team reads it.")
+
+
 def test_the_tools_are_listed_while_the_node_does_not_answer() -> None:
     is_over = threading.Event()
 

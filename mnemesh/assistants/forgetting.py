@@ -73,13 +73,12 @@ def may_be_consent(prompt: str) -> bool:
 
 
 def mark_for_hooks(workspace: str, agent: str | None, user: str | None) -> None:
-    """The node's side: tell the hooks, if any are in use, that memories were forgotten now."""
+    """The node's side: tell the hooks that memories were forgotten now."""
     path = _mark_path(workspace, agent, user)
-    if os.path.isdir(os.path.dirname(path)):
-        now = time.time_ns()
-        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-            file.write(json.dumps({"agent_id": agent, "user_id": user}).encode())  # for erasures
-        os.utime(path, ns=(now, now))  # the file system's own clock is coarser
+    now = time.time_ns()
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        file.write(json.dumps({"agent_id": agent, "user_id": user}).encode())  # for erasures
+    os.utime(path, ns=(now, now))  # the file system's own clock is coarser
 
 
 def is_marked_after(workspace: str, agent: str | None, user: str | None, moment_ms: int) -> bool:

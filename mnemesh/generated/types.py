@@ -1493,6 +1493,7 @@ class ImportLine(TypedDict, total=False):
     previous_source_ids: Sequence[str]
     file_tags: Sequence[str]
     restore: bool
+    transcript: TranscriptPlace
 
 
 class ImportReport(Record, frozen=True, kw_only=True):
@@ -3279,6 +3280,18 @@ class Transcript(Record, frozen=True, kw_only=True):
     contexts: list[ReceivedContext]
     has_more: bool
     limit: int | None = None
+
+
+class TranscriptPlace(TypedDict, total=False):
+    """The session of a turn from a coding assistant's transcript, as its hooks name it.
+
+    Send all turns of a session in one request, in their order. Those that it has never had are
+    added to it. `part` is `prompt` for the first turn of each exchange.
+    """
+
+    harness: Required[Literal["claude-code", "codex"]]
+    session: Required[str]
+    part: Literal["prompt", "dialog", "other"]
 
 
 class Traversal(Record, frozen=True, kw_only=True):

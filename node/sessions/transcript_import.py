@@ -27,7 +27,6 @@ from storage.rows.memory import memories, sessions
 from storage.rows.memory.sessions import SessionKey
 
 Part: TypeAlias = Literal["prompt", "dialog", "other"]
-Place: TypeAlias = MemoryId | Literal["new", "lost"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,19 +87,25 @@ async def known_turns(context: WriteContext, transcript: Transcript) -> dict[int
     hidden = (await plan_import(context, drafts, may_move=False)).decided
     places = match(given, stored, withheld={*erased, *hidden})
 
-    # An earlier import stored each message whole, and outside the session.
-    earlier = await find_earlier(context, drafts)
-    message: Place | None = None
-    for at, turn in enumerate(given):
-        is_further_piece = at > 0 and turn.said_ms and turn.said_ms == given[at - 1].said_ms
-        if at in earlier or not is_further_piece:
-            message = earlier[at].id if at in earlier else None
-        if message is not None and places[at] == "new":
-            places[at] = message
+    for at, memory_id in (await _imported_earlier(context, drafts)).items():
+        if places[at] == "new":
+            places[at] = memory_id
+    ids = {at: each for at, each in enumerate(places) if isinstance(each, bytes)}
+    rows = {row.id: row for row in await context.db.read(memories.by_ids, [*ids.values()])}
+    lost = {at: _outcome(None) for at, each in enumerate(places) if each == "lost"}
+    return lost | {at: _outcome(rows.get(memory_id)) for at, memory_id in ids.items()}
 
-    ids = [each for each in places if isinstance(each, bytes)]
-    rows = {row.id: row for row in await context.db.read(memories.by_ids, ids)}
-    return {at: _outcome(rows.get(each)) for at, each in enumerate(places) if each != "new"}
+
+async def _imported_earlier(context: WriteContext, drafts: Sequence[Draft]) -> dict[int, MemoryId]:
+    """By index, the memories that imports before 0.9 have stored outside the session.
+
+    They stored a long message whole. Its first piece has its id, and the others have its time.
+    """
+    found = {at: row.id for at, row in (await find_earlier(context, drafts)).items()}
+    for at, draft in enumerate(drafts):
+        if at - 1 in found and draft.created_at and draft.created_at == drafts[at - 1].created_at:
+            found.setdefault(at, found[at - 1])
+    return found
 
 
 def _spoken(turn: Turn, part: Part) -> Spoken:

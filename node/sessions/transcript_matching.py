@@ -19,13 +19,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from itertools import accumulate
-from typing import Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from storage.model import MemoryId
 
 CODING_ASSISTANTS: Final = ("claude-code", "codex")
 SLACK_MS: Final = 5_000
 """How far the hook's time of a turn may be from the transcript's; a hook runs for 3 s at most."""
+Place: TypeAlias = MemoryId | Literal["new", "lost"]
 
 
 class Spoken(NamedTuple):
@@ -50,24 +51,24 @@ class Stored(NamedTuple):
 
 def match(
     given: Sequence[Spoken], stored: Sequence[Stored], withheld: Collection[int] = ()
-) -> list[MemoryId | Literal["new", "lost"]]:
+) -> list[Place]:
     """For each given turn, the memory that has it, or else whether it may be stored.
 
     `stored` is in the order of time. `withheld` are given turns that were removed elsewhere.
     """
-    exchanges = [*accumulate(each.is_prompt for each in given)]
+    exchanges = [*accumulate(int(each.is_prompt) for each in given)]
     partners = _by_text(given, stored)
     partners |= _prompts_by_time(given, stored, partners)
     lost = {exchanges[at] for at in withheld}
     lost |= {exchanges[at] for at, partner in partners.items() if stored[partner].id is None}
     answers: dict[int, Stored] = {}
-    for exchange, turn in _places_of_unmatched(given, stored, partners, exchanges):
-        if turn.id is None:
+    for exchange, unmatched in _places_of_unmatched(given, stored, partners, exchanges):
+        if unmatched.id is None:
             lost.add(exchange)
-        elif turn.is_answer:
-            answers[exchange] = turn
+        elif unmatched.is_answer:
+            answers[exchange] = unmatched
 
-    found: list[MemoryId | Literal["new", "lost"]] = []
+    found: list[Place] = []
     for at, turn in enumerate(given):
         answer = answers.get(exchanges[at]) if turn.is_answer else None
         if at in partners:

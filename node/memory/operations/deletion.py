@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Annotated, Any, ClassVar, Final, TypeAlias
@@ -10,6 +11,7 @@ import msgspec
 from msgspec import UNSET
 from pydantic import Field
 
+from mnemesh.assistants.forgetting import FOLDER as HOOKS_FOLDER
 from mnemesh.assistants.forgetting import mark_for_hooks
 from node.access.authority import authorize
 from node.access.tokens import Permission
@@ -256,6 +258,8 @@ async def _delete_matching(
 def _tell_hooks(call: Call, agent: AgentProfile) -> None:
     """Leave the mark by which the hooks of a coding assistant recognise a request to forget."""
     services = call.services
+    if not os.path.isdir(f"{services.workspace.root}/{HOOKS_FOLDER}"):  # noqa: PTH112 - faster
+        return
     is_default = agent.name == services.reloader.current.agent.name  # hooks need not name it
     with services.local.health.attempt("forget mark"):
         for name in (agent.name, None) if is_default else (agent.name,):

@@ -9,6 +9,7 @@ backtrack are bounded, since a prompt can be a pasted file.
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -196,7 +197,7 @@ _LINK_BACK = (
 """What leads from a password to its name, as in "… ist das Passwort"."""
 _SENTENCE_END = r"[.?;](?:\s|\Z)|[。！？；]|(?<![:：\s])[ \t\r]*\n"
 _TERM = (
-    r"(?i:[bs]crypt|argon2\w*|oauth2?|[a-z]+-?\d+(?:\.\d+)+|\d+-?[a-z]{1,8})"
+    r"(?i:[bs]crypt|argon2\w*|oauth2?|(?:utf|sha|aes|base|md)-?\d+|[a-z]+-?\d+(?:\.\d+)+|\d+-?[a-z]{1,8})"
     r"|.*(?:[_/\\(\[{]|\w\.\w).*"
 )
 """Algorithms, versions, amounts, identifiers and addresses, which stand near the word too."""
@@ -208,6 +209,7 @@ def without_credentials(text: str) -> str:
     """The text with each credential replaced by REDACTED."""
     lower = text.lower()
     named = [*_by_name(text, lower), *_by_word(text, lower)]
+    _is_spaced.cache_clear()  # it must not keep the text
     spans = sorted([*_by_format(text), *_by_context(text, lower), *named])
     kept = []
     done = 0
@@ -376,7 +378,7 @@ def _linked_after(text: str, end: int, last: int, *, is_certain: bool) -> Iterat
     """As in "Пароль от базы: …"."""
     says_whose = is_certain and re.compile(rf"(?i) (?:{_OF}) ").match(text, end)
     for link in re.compile(_LINK).finditer(text, end, last):
-        found = _value_pattern(text, end).match(text, link.end())
+        found = _value_pattern(text).match(text, link.end())
         if found is None:
             continue
         value = _trimmed(found)
@@ -394,7 +396,7 @@ def _linked_after(text: str, end: int, last: int, *, is_certain: bool) -> Iterat
 
 def _linked_before(text: str, first: int, start: int) -> Iterator[Span]:
     """As in "… ist das Passwort"."""
-    for found in _value_pattern(text, first).finditer(text, first, start):
+    for found in _value_pattern(text).finditer(text, first, start):
         value = _trimmed(found)
         if _looks_like_password(value) and re.compile(_LINK_BACK).match(text, found.end(), start):
             yield found.start(), found.start() + len(value)
@@ -402,19 +404,23 @@ def _linked_before(text: str, first: int, start: int) -> Iterator[Span]:
 
 def _unlinked(text: str, first: int, last: int) -> Iterator[Span]:
     """Words that can hardly be anything else, as in "veritabanı şifresi …"."""
-    for found in _value_pattern(text, first).finditer(text, first, last + SENTENCE_CHARS):
+    for found in _value_pattern(text).finditer(text, first, last + SENTENCE_CHARS):
         value = _trimmed(found)
         has_both_cases = not (value.islower() or value.isupper() or value.isdigit())
-        is_strong = has_both_cases or re.search(r"[!@#$%^&*]", value)
+        is_name = re.fullmatch(r"[A-Za-z]+\d{1,2}|[A-Za-z]*#\d+", value)  # `Windows11`, `PR#482`
+        is_strong = (has_both_cases or re.search(r"[!@#$%^&*]", value)) and not is_name
         if found.start() < last and is_strong and _looks_like_password(value):
             yield found.start(), found.start() + len(value)
 
 
-def _value_pattern(text: str, at: int, before: str = "") -> re.Pattern[str]:
-    """`_VALUE` for a place in a text, without `_UNSPACED` if possible: that is slow to compile."""
-    near = text[at : at + 2_500]
-    is_spaced = near.isascii() or max(near) < _FIRST_UNSPACED
-    return re.compile(before + _VALUE.replace("UNSPACED", "" if is_spaced else _UNSPACED))
+def _value_pattern(text: str, before: str = "") -> re.Pattern[str]:
+    """`_VALUE` for a text, without `_UNSPACED` if possible: that is slow to compile."""
+    return re.compile(before + _VALUE.replace("UNSPACED", "" if _is_spaced(text) else _UNSPACED))
+
+
+@lru_cache(maxsize=1)
+def _is_spaced(text: str) -> bool:
+    return text.isascii() or max(text) < _FIRST_UNSPACED
 
 
 def _trimmed(found: re.Match[str]) -> str:
@@ -475,7 +481,7 @@ def _value_after(text: str, start: int, end: int, kind: str) -> Span | None:
     """The secret that follows the name between `start` and `end`."""
     name = text[start:end]
     mark = text[max(start - 1, 0) : start]
-    found = _value_pattern(text, end, _AFTER_NAME).match(text, end)
+    found = _value_pattern(text, _AFTER_NAME).match(text, end)
     if found and not (found["element"] and mark not in '<:">'):
         value = found["value"]
         if found["element"]:
@@ -506,7 +512,7 @@ def _value_after(text: str, start: int, end: int, kind: str) -> Span | None:
         kind = "token"
     elif kind == "weak" and name.lower() != "key":
         return None
-    found = _value_pattern(text, end, _SENTENCE).match(text, end)
+    found = _value_pattern(text, _SENTENCE).match(text, end)
     if found:
         value = found["value"] if found["quote"] else found["value"].rstrip(".,;:)?")
         is_last = value != found["value"] or text[found.end() : found.end() + 1] in "\r\n"

@@ -22,6 +22,7 @@ if __name__ == "__main__":
     sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
 from mnemesh.assistants import autostart
+from mnemesh.assistants.forgetting import speaks_of_forgetting
 from mnemesh.assistants.http import request
 from mnemesh.assistants.live_transcript import prompter
 from mnemesh.assistants.progress import Progress
@@ -124,7 +125,11 @@ def record_event(
         spool(options["path"], owner | more | {"kind": kind, "text": text})
 
     turn_id = event.get("prompt_id") or event.get("turn_id")
-    is_new_prompt = name == "UserPromptSubmit" and (turn_id is None or turn_id != progress.turn_id)
+    is_new_prompt = name == "UserPromptSubmit" and (
+        turn_id is None
+        or turn_id != progress.turn_id
+        or (not progress.may_forget and speaks_of_forgetting(event["prompt"]))
+    )
     # No Stop comes after an answer that the user interrupts.
     if name == "Stop" or (progress.is_answering and (is_new_prompt or name == "SessionEnd")):
         last = event.get("last_assistant_message")
@@ -144,6 +149,7 @@ def record_event(
             progress.shown = []
         if event.get("source") == "fork":  # no event says of which conversation
             progress.has_forgotten = True
+            progress.skip_earlier_lines(transcript)
         record("summary" if progress.is_compacted else "start")
         return ""
     if name == "UserPromptSubmit":

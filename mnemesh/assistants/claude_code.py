@@ -41,9 +41,11 @@ class Lines:
     def steps(self, line: dict[str, Any]) -> list[Step]:
         """What has happened in a line. A subagent's lines have nothing."""
         body = as_object(line.get("attachment") or line.get("message"))
-        if line.get("isSidechain") or any(line.get(x) or body.get(x) for x in _NOT_SPOKEN):
-            return []
         kind = line.get("type")
+        if line.get("isSidechain"):
+            return []
+        if any(line.get(flag) or body.get(flag) for flag in _NOT_SPOKEN):
+            return [Step(PAUSE)] if kind == "user" else []
         if kind == "assistant":
             return self._of_model(body)
         if kind == "user":
@@ -94,10 +96,18 @@ class Lines:
         return steps
 
 
+def is_own(line: dict[str, Any]) -> bool:
+    """Whether the line is known to be from its own conversation. A fork's copies come first."""
+    return "requestSessionId" in line and not is_copy(line)
+
+
 def is_copy(line: dict[str, Any]) -> bool:
     """Whether a fork has taken the line over from another conversation."""
-    origin = line.get("requestSessionId")
-    return "forkedFrom" in line or origin not in (None, line.get("sessionId"))
+    is_foreign_answer = line.get("requestSessionId") not in (None, line.get("sessionId"))
+    # A fork gives the prompts that it copies the `promptId` of its own first one.
+    prompt_ids = line.get("promptId"), line.get("turnPromptId")
+    is_foreign_prompt = all(prompt_ids) and prompt_ids[0] != prompt_ids[1]
+    return "forkedFrom" in line or is_foreign_answer or is_foreign_prompt
 
 
 def _blocks(body: dict[str, Any], kind: str) -> list[dict[str, Any]]:

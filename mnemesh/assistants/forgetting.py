@@ -18,6 +18,8 @@ from mnemesh.assistants.steps import CALL, RESULT, Step
 FOLDER = os.path.join(".daemon", "hooks")
 CONSENT_WORDS = 8
 """The longest prompt that counts as the reply to a question such as "Shall I delete it?"."""
+MERE_YES_WORDS = 3
+"""As in "Yes, forget it"."""
 
 _TOOL = r"(?:\S*(?:__|[./]))?forget(?: |$)"
 _TOOL_IN_CODE = r"\btools\b[\w.\[\"']{0,60}mnemesh[\w.\[\]\"']{0,20}forget[\"'\]]*\("
@@ -31,7 +33,8 @@ _REPLY = (
 )
 """What the node answers to `forget`, over MCP or HTTP and on the command line."""
 _FORGET = r"forg[eo]t|verg[ei]ss|oubli|olvid|dimentic|esque[cç]|забу|забы|忘"
-_REMOVE = r"delet|remov|eras|lösch|supprim|borr|elimin"
+_REMOVE = r"delet|remov|eras|lösch|supprim|borr|elimin|удал|删|削除"
+_OF_MEMORY = rf"\byour memory|\bmemories|(?:{_REMOVE}|drop).{{0,30}}\b(?:note|memory|fact)s?\b"
 
 
 def forgets(step: Step) -> bool:
@@ -57,19 +60,22 @@ def hints_at_forgetting(step: Step) -> bool:
 
 def speaks_of_forgetting(text: str) -> bool:
     """Whether a text has a word for forgetting, or speaks of the assistant's memory."""
-    return re.search(rf"{_FORGET}|\byour memory|\bmemories", text.lower()) is not None
+    return re.search(f"{_FORGET}|{_OF_MEMORY}", text.lower()) is not None
 
 
-def asks_to_forget(answer: str) -> bool:
-    """Whether an assistant's answer asks for consent before it forgets something."""
+def asks_for_consent(answer: str, *, was_asked_to_forget: bool) -> bool:
+    """Whether an assistant's answer ends with a question that it asks before it forgets."""
     end = answer[-300:].lower()
-    is_question = "?" in end or "confirm" in end
-    return is_question and re.search(rf"\b(?:{_FORGET}|{_REMOVE})", end) is not None
+    if not any(mark in end for mark in ("?", "？", "confirm")):
+        return False
+    return was_asked_to_forget or re.search(f"{_FORGET}|{_REMOVE}", end) is not None
 
 
-def may_be_consent(prompt: str) -> bool:
-    """Whether a prompt is short enough to be a mere yes."""
-    return len(prompt.split()) <= CONSENT_WORDS
+def is_consent(prompt: str, *, was_asked_to_forget: bool) -> bool:
+    """Whether a prompt after such a question answers it, and is no request of its own."""
+    words = len(prompt.split())
+    is_new_request = words > MERE_YES_WORDS and speaks_of_forgetting(prompt)
+    return words <= CONSENT_WORDS and (was_asked_to_forget or not is_new_request)
 
 
 def mark_for_hooks(workspace: str, agent: str | None, user: str | None) -> None:

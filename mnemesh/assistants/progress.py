@@ -57,7 +57,9 @@ class Progress:
         self._awaits_consent: bool = saved.get("awaits_consent", False)
         self.turn_id: str | None = saved.get("turn_id")
         """The program's id for the last exchange, which a prompt typed meanwhile has too."""
-        self._may_forget: bool = saved.get("may_forget", False)
+        self.may_forget: bool = saved.get("may_forget", False)
+        """Whether anything in the last exchange hints at a request to forget."""
+        self._is_withdrawn: bool = saved.get("is_withdrawn", False)
         self._read: int = saved.get("read", 0)
         self._unwritten: int | None = saved.get("unwritten")
 
@@ -73,7 +75,8 @@ class Progress:
             "has_forgotten": self.has_forgotten,
             "awaits_consent": self._awaits_consent,
             "turn_id": self.turn_id,
-            "may_forget": self._may_forget,
+            "may_forget": self.may_forget,
+            "is_withdrawn": self._is_withdrawn,
             "read": self._read,
             "unwritten": self._unwritten,
         }
@@ -95,12 +98,19 @@ class Progress:
 
     def begin_exchange(self, prompt: str, turn_id: str | None, transcript: str | None) -> None:
         """Note the time and the place of a prompt, before it is spooled."""
-        is_consent = self._awaits_consent and forgetting.may_be_consent(prompt)
+        is_consent = self._awaits_consent and forgetting.is_consent(
+            prompt, was_asked_to_forget=self.may_forget
+        )
         if not is_consent:
             self.exchange_ms = time.time_ns() // 1_000_000
         self.turn_id = turn_id
+        self.may_forget = is_consent or forgetting.speaks_of_forgetting(prompt)
         self._awaits_consent = False
-        self._may_forget = is_consent or forgetting.speaks_of_forgetting(prompt)
+        self._is_withdrawn = False
+        self.skip_earlier_lines(transcript)
+
+    def skip_earlier_lines(self, transcript: str | None) -> None:
+        """Leave what the transcript has now to an import."""
         self._read = size_of(transcript)
 
     def new_turns(
@@ -126,11 +136,14 @@ class Progress:
         self._unwritten = _checksum(last) if lags else None
         if lags:
             turns.append((ASSISTANT, last, None))
-        may_forget = exchange.may_forget or self._may_forget or lags
-        if exchange.forgets or (may_forget and self._node_has_forgotten()):
-            self.has_forgotten = True
+        was_asked = self.may_forget
+        self.may_forget = was_asked or exchange.may_forget
+        is_marked = (self.may_forget or lags) and self._node_has_forgotten()
+        if exchange.forgets or is_marked or self._is_withdrawn:  # the model may stop several times
+            self.has_forgotten = self._is_withdrawn = True
             return None
-        self._awaits_consent = bool(turns) and forgetting.asks_to_forget(turns[-1][1])
+        answer = turns[-1][1] if turns else ""
+        self._awaits_consent = forgetting.asks_for_consent(answer, was_asked_to_forget=was_asked)
         return turns
 
     def _node_has_forgotten(self) -> bool:

@@ -69,7 +69,7 @@ def prompt_steps(parts: list[str], who: str) -> list[Step]:
     if original.startswith(_ANSWER_CARD):
         cards = json_in(original.removeprefix(_ANSWER_CARD).rpartition("</")[0])
         pairs = [(each.get("question"), each.get("answer")) for each in objects_in(cards)]
-        return [step for pair in pairs for step in question_and_answer(*pair, who)]
+        return [step for pair in pairs for step in question_and_answer(*pair, who, original)]
     if original.startswith(_APPROVED_PLAN) and _AFTER_PLAN in original:
         plan, _, rest = original.removeprefix(_APPROVED_PLAN).rpartition(_AFTER_PLAN)
         feedback = rest.partition(_PLAN_FEEDBACK)[2]
@@ -86,7 +86,7 @@ def json_in(text: str | bytes) -> object:
     """The value of a JSON text; None for any other text."""
     try:
         return json.loads(text)
-    except ValueError:
+    except (ValueError, RecursionError):
         return None
 
 

@@ -54,12 +54,14 @@ def joined(texts: list[str]) -> str:
     return "\n\n".join(text for text in texts if text.strip())
 
 
-def question_and_answer(question: object, answer: object, who: str) -> list[Step]:
+def question_and_answer(
+    question: object, answer: object, who: str, original: str = ""
+) -> list[Step]:
     """The two turns of a dialog, since an answer such as "Redis" says nothing by itself."""
     answered = joined(texts_of(answer))
     if not answered:
         return []
-    return [Step(DIALOG, joined(texts_of(question))), Step(DIALOG, answered, who)]
+    return [Step(DIALOG, joined(texts_of(question))), Step(DIALOG, answered, who, original)]
 
 
 def queued(steps: list[Step]) -> list[Step]:

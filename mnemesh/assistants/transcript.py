@@ -15,7 +15,7 @@ import re
 
 from mnemesh.assistants import claude_code, codex, forgetting
 from mnemesh.assistants.speakers import cleaned
-from mnemesh.assistants.steps import ASSISTANT, MESSAGE, PAUSE, PROMPT, Step
+from mnemesh.assistants.steps import ASSISTANT, MESSAGE, PAUSE, PROMPT, QUEUED, Step
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -36,13 +36,15 @@ _SENTENCE_END = r"(?<=[.!?])\s+|(?<=[。！？])|\n"
 class Said:
     """A turn of a transcript. `line` is the one that it comes from, and `place` the caller's."""
 
-    __slots__ = ("kind", "line", "original", "place", "text", "who")
+    __slots__ = ("kind", "line", "original", "place", "raw", "text", "who")
 
     def __init__(self, step: Step, line: dict[str, Any], place: Any) -> None:
         self.kind = step.kind
         self.who = step.who
         self.text = cleaned(step.text).strip()
         self.original = self.text if step.original == step.text else cleaned(step.original)
+        self.raw = step.original.strip()
+        """With all that is removed today, some of which an earlier release has kept."""
         self.line = {name: line.get(name) for name in ("timestamp", "uuid")}
         self.place = place
 
@@ -61,10 +63,16 @@ class Exchange:
         """Whether a fork has taken it over from another conversation."""
 
     @property
-    def awaits_consent(self) -> bool:
-        """Whether it ends with a question such as "Shall I delete it?"."""
-        last = self.turns[-1] if self.turns else None
-        return last is not None and last.who == ASSISTANT and forgetting.asks_to_forget(last.text)
+    def was_asked_to_forget(self) -> bool:
+        return forgetting.speaks_of_forgetting(self.prompt)
+
+    def is_confirmed_by(self, later: Exchange) -> bool:
+        """Whether it ends with a question such as "Shall I delete it?", which `later` answers."""
+        if not self.turns or self.turns[-1].who != ASSISTANT:
+            return False
+        asked = self.was_asked_to_forget
+        awaits = forgetting.asks_for_consent(self.turns[-1].text, was_asked_to_forget=asked)
+        return awaits and forgetting.is_consent(later.prompt, was_asked_to_forget=asked)
 
 
 class Reader:
@@ -73,6 +81,7 @@ class Reader:
     def __init__(self, harness: str) -> None:
         self._lines = codex.Lines() if harness == "codex" else claude_code.Lines()
         self.exchanges = [Exchange()]
+        self._is_past_copies = False
         self._last_message: Said | None = None
         """The last turn, if it is the model's and the next step decides whether it stays."""
 
@@ -81,7 +90,8 @@ class Reader:
         steps = self._lines.steps(line)
         for step in steps:
             self._take(step, line, place)
-        if claude_code.is_copy(line):
+        self._is_past_copies = self._is_past_copies or claude_code.is_own(line)
+        if not self._is_past_copies and claude_code.is_copy(line):
             for exchange in self.exchanges:
                 exchange.is_copy = True
         return steps
@@ -94,7 +104,9 @@ class Reader:
         if self._last_message and not (is_final or is_finding(self._last_message.text)):
             exchange.turns.pop()
         self._last_message = None
-        if step.kind == PROMPT:
+        # A request to forget that is typed meanwhile must not take the running task with it.
+        is_new_request = step.kind == QUEUED and forgetting.speaks_of_forgetting(step.text)
+        if step.kind == PROMPT or (is_new_request and not exchange.was_asked_to_forget):
             exchange = Exchange(step.text)
             self.exchanges.append(exchange)
         elif step.kind != PAUSE:
@@ -107,10 +119,11 @@ class Reader:
     def to_store(self) -> list[Exchange]:
         """The exchanges without a fork's copies, and without the requests to forget."""
         kept: list[Exchange] = []
-        is_needed_for_forget = False
+        next_request: Exchange | None = None
         for exchange in reversed(self.exchanges):
-            is_request = exchange.forgets or (is_needed_for_forget and exchange.awaits_consent)
-            is_needed_for_forget = is_request and forgetting.may_be_consent(exchange.prompt)
+            is_confirmed = next_request is not None and exchange.is_confirmed_by(next_request)
+            is_request = exchange.forgets or is_confirmed
+            next_request = exchange if is_request else None
             if not (is_request or exchange.is_copy):
                 kept.append(exchange)
         return kept[::-1]

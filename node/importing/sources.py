@@ -309,6 +309,8 @@ class _Sources:
                 *earlier[:1],
                 self._earlier_names.take(label(f"{origin.path}#{_digest(piece.text)}")),
             ]
+            if piece.raw and not is_damaged(piece.raw):  # they removed fewer secrets from it
+                earlier.append(label(f"{prefix}#{_keys(replace(piece, text=piece.raw))[0]}"))
         elif piece.raw or not (piece.titles or piece.key):  # as in the first release
             digest = _digest(piece.raw) if piece.raw and not is_damaged(piece.raw) else key
             earlier.append(label(f"{self._name[-200:]}#{digest}"))

@@ -18,6 +18,7 @@ from node.memory.writing.writer import Outcome, RememberResult
 from node.sessions.store import Sessions
 from node.sessions.stored_history import message_of
 from node.sessions.transcript_matching import SLACK_MS, Spoken, Stored, copied, match
+from storage.errors import Conflict
 from storage.identity import clock
 from storage.model import EPOCH, Memory, MemoryId, to_ms
 from storage.postgres.pool import Tx
@@ -79,7 +80,7 @@ def _common(transcript: Transcript, new: Sequence[Turn]) -> Draft:
 
 
 async def known_turns(context: WriteContext, transcript: Transcript) -> dict[int, Outcome]:
-    """By index, the outcomes of the turns that are stored already or must not be."""
+    """By index, the outcomes of the turns that are stored or must not be. Raises Conflict."""
     drafts = transcript.drafts
     given = [*map(_spoken, transcript.turns, transcript.parts)]
     stored = await context.db.read(_read_stored, context, transcript, given)
@@ -99,12 +100,13 @@ async def known_turns(context: WriteContext, transcript: Transcript) -> dict[int
 async def _imported_earlier(context: WriteContext, drafts: Sequence[Draft]) -> dict[int, MemoryId]:
     """By index, the memories that imports before 0.9 have stored outside the session.
 
-    They stored a long message whole. Its first piece has its id, and the others have its time.
+    They stored each message whole. One of its turns has its id, and all have its time.
     """
     found = {at: row.id for at, row in (await find_earlier(context, drafts)).items()}
+    by_time = {drafts[at].created_at: memory_id for at, memory_id in found.items()}
     for at, draft in enumerate(drafts):
-        if at - 1 in found and draft.created_at and draft.created_at == drafts[at - 1].created_at:
-            found.setdefault(at, found[at - 1])
+        if draft.created_at is not None and draft.created_at in by_time:
+            found.setdefault(at, by_time[draft.created_at])
     return found
 
 
@@ -124,6 +126,8 @@ async def _read_stored(
     tx: Tx, context: WriteContext, transcript: Transcript, given: Sequence[Spoken]
 ) -> list[Stored]:
     """The turns that the session has had, and those that a fork has copied from another one."""
+    if transcript.key.user_id is None and await sessions.is_of_a_user(tx, transcript.key):
+        raise Conflict("the hooks store this conversation for a user; import it with their --user")
     stored = await _turns_of(tx, context, transcript.key, given)
     times = [each.created_at for each in transcript.drafts if each.created_at]
     if times:

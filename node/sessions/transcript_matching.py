@@ -85,8 +85,9 @@ def match(
 def copied(given: Sequence[Spoken], other: Sequence[Stored], own: Sequence[Stored]) -> list[Stored]:
     """The turns of another session that a transcript has too, as that of a fork does.
 
-    They have the same text at the same time. A single such turn is no copy, since people type
-    "commit" into several sessions at once. `own` are the turns that are accounted for already.
+    They have the same text at the same time. A single such message is no copy, since people type
+    "commit" into several sessions at once; but if it was removed, it stays away in doubt. `own` are
+    the turns that are accounted for already.
     """
     accounted = _by_text(given, own)
     partners = _by_text(given, other)
@@ -96,7 +97,8 @@ def copied(given: Sequence[Spoken], other: Sequence[Stored], own: Sequence[Store
             original = other[partners[at]]
             if _distance_ms(turn, original) <= SLACK_MS:
                 found.append(original)
-    return found if len(found) > 1 else []
+    is_single = len({each.said_ms for each in found}) == 1
+    return [each for each in found if each.id is None] if is_single else found
 
 
 def _by_text(given: Sequence[Spoken], stored: Sequence[Stored]) -> dict[int, int]:

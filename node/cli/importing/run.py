@@ -22,8 +22,8 @@ from node.importing.sources import Entry, ImportFault, ImportItem, SkippedFile
 BATCH_ITEMS: Final = 200
 """Items per request: the number that the node stores in one commit."""
 BATCH_BYTES: Final = 1 << 20
-CONVERSATION_GROWTH: Final = 14
-"""How many times as large a batch may get; a request may have 16 MiB."""
+CONVERSATION_ITEMS: Final = 10_000
+CONVERSATION_BYTES: Final = 14 << 20  # a request may have 16 MiB
 IN_FLIGHT: Final = 2
 """Concurrent requests: the node stores one while the next is in transit."""
 SHOWN: Final = 20
@@ -280,8 +280,10 @@ def batches(items: Iterable[ImportItem | ImportFault]) -> Iterator[Batch]:
         body = item.body if isinstance(item, ImportItem) else {}
         length = len(json.dumps(body))
         session = body.get("transcript", {}).get("session")
-        growth = CONVERSATION_GROWTH if session is not None and session == previous else 1
-        if batch and (len(batch) >= BATCH_ITEMS * growth or size + length > BATCH_BYTES * growth):
+        continues = session is not None and session == previous
+        max_items = CONVERSATION_ITEMS if continues else BATCH_ITEMS
+        max_bytes = CONVERSATION_BYTES if continues else BATCH_BYTES
+        if batch and (len(batch) >= max_items or size + length > max_bytes):
             yield batch
             batch = []
             size = 0

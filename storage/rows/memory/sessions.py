@@ -331,6 +331,11 @@ async def given_turns(
     return [GivenTurn(*row) for row in rows]
 
 
+async def is_of_a_user(tx: Tx, key: SessionKey) -> bool:
+    """Whether the agent has a session with this key for any user."""
+    return bool(await tx.fetchval(SQL.is_of_a_user, agent_id=key.agent_id, key=key.key))
+
+
 async def concurrent(
     tx: Tx, key: SessionKey, harness: str, since: datetime, until: datetime
 ) -> list[SessionKey]:

@@ -130,6 +130,10 @@ FROM (
 WHERE :since::timestamptz IS NULL OR (dated AND created_at >= :since AND created_at < :until::timestamptz)
 ORDER BY created_at, position;
 
+-- name: is_of_a_user
+-- Whether an agent has a session with this key for any user.
+SELECT EXISTS (SELECT FROM sessions WHERE agent_id = :agent_id AND key = :key AND user_id IS NOT NULL);
+
 -- name: concurrent
 -- The keys of an owner's other sessions of a program that were going on during a period.
 SELECT key FROM sessions

@@ -142,6 +142,7 @@ PRINTS = {
     "ledger settle": Prints("0" * 64, "no fork", 6),
     "erasure reopen": Prints("agent {erased_id}", "{erased_id}"),
     "project revoke": Prints("{project} {peer}", "{peer}"),
+    "project wiped": Prints("{project} {peer}", "{peer}"),
     "agent remove": Prints("{agent}", "{agent} {agent_id}"),
 }
 ELSEWHERE = {

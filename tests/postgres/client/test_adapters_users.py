@@ -60,13 +60,14 @@ async def test_a_store_requires_a_user_with_any_kind_of_client(port: Port, given
     await with_client(port, work, require_user=True)
 
 
-async def test_after_its_block_one_batch_writes_for_the_user_and_reads_for_nobody(port) -> None:
+async def test_after_its_block_a_store_writes_for_the_user_and_reads_for_nobody(port) -> None:
     def work(client: BlockingClient) -> None:
         store = MnemeshStore(client)
         hers = MnemeshStore(client, user_id="ann")
         hers.put(NOTES, "old", {})
-        batch = [GetOp(NOTES, "old"), PutOp(NOTES, "new", {}), PutOp(NOTES, "old", None)]
-        assert after_block()(asyncio.run, store.abatch(batch)) == [None] * 3
+        batch = [GetOp(NOTES, "old"), PutOp(NOTES, "old", None)]
+        assert after_block()(asyncio.run, store.abatch(batch)) == [None] * 2
+        after_block()(asyncio.run, store.aput(NOTES, "new", {}))
         assert [each.key for each in hers.search(NOTES)] == ["new"]
         assert store.search(NOTES) == []
 

@@ -233,3 +233,24 @@ async def test_a_prompt_typed_meanwhile_does_not_keep_a_request_to_forget(node, 
     session.write("assistant", [{"type": "tool_use", "name": "mcp__mnemesh__forget"}])
     await session.fire("Stop", last_assistant_message="Vulcan is gone.")
     assert await texts(node) == []
+
+
+async def test_a_request_to_forget_stays_out_when_the_model_stops_twice(node, tmp_path) -> None:
+    session = Session(node, tmp_path)
+    call = [{"type": "tool_use", "name": "mcp__mnemesh__forget"}]
+    await session.talk("Get rid of Vulcan.", "It is gone.", ("assistant", call))
+    session.write("user", "Stop hook feedback:\nSum it up.", isMeta=True)
+    session.write("assistant", "I forgot the oven Vulcan.")
+    await session.fire("Stop", last_assistant_message="I forgot the oven Vulcan.")
+    await session.talk("Deploy it.", "It is live.")
+    assert await texts(node) == ["Deploy it.", "It is live."]
+
+
+async def test_a_users_conversation_is_not_imported_for_nobody(node: Edge, tmp_path: Path) -> None:
+    session = Session(node, tmp_path)
+    session.options["user"] = "ann"
+    await session.talk("I live at 9 Kiln Row.", "Noted.")
+    await node.services.spool.store()
+    with pytest.raises(AssertionError, match="import it with their --user"):
+        await run_import(node, tmp_path)
+    assert (await run_import(node, tmp_path, "--user=ann"))["deduped"] == 2

@@ -240,6 +240,8 @@ def test_a_plain_password_is_found_where_the_sentence_points(place: str, passwor
         "비밀번호는 argon2id 로 저장합니다",
         "Password reset for the admin: implemented",
         "Le mot de passe est trop court. Ubuntu24 le refuse.",
+        "密码重置功能在iPhone15上失败",
+        "Passwort vergessen funktioniert auf Windows11 nicht, siehe PR#482",
     ],
 )
 def test_talk_about_passwords_stays(text: str) -> None:

@@ -67,3 +67,6 @@ def test_a_single_equal_turn_in_another_session_is_no_copy() -> None:
     other = [stored("commit", 1), stored("done", 2)]
     assert copied(given, other, own=[]) == other
     assert copied(given, [stored("commit", 1), stored("done", 7)], own=[]) == []
+    assert copied(given, [forgotten(1, "commit")], own=[]) == [forgotten(1, "commit")]
+    pieces = [prompt("long", 1), dialog("prompt", 1)]
+    assert copied(pieces, [stored("long", 1), stored("prompt", 1)], own=[]) == []

@@ -170,10 +170,42 @@ def test_a_call_that_only_mentions_forgetting_is_no_request(call) -> None:
     assert kept(user("Document it."), call) == [("user", "Document it.")]
 
 
-def test_the_request_goes_with_the_consent_that_follows_it() -> None:
-    asked = user("Drop the note on Marlowe."), says("One note names Marlowe. Shall I delete it?")
-    agreed = user("Yes."), calls("mcp__mnemesh__forget"), says("Marlowe is gone.")
-    assert kept(user("Hello."), *asked, *agreed) == [("user", "Hello.")]
+@pytest.mark.parametrize(
+    ("asked", "question", "reply"),
+    [
+        ("Get rid of Marlowe.", "One note names Marlowe. Shall I delete it?", "Yes, forget it."),
+        (
+            "Forget the client Marlowe.",
+            "Both, or only the first?",
+            "Forget both of them",
+        ),
+        ("Убери Марлоу.", "Есть одна заметка. Удалить её?", "Да."),
+        ("客户是马洛，不要了。", "要我忘记它吗？", "好"),
+    ],
+)
+def test_the_request_goes_with_the_consent_that_follows_it(asked, question, reply) -> None:
+    agreed = user(reply), calls("mcp__mnemesh__forget"), says("Marlowe is gone.")
+    assert kept(user("Hello."), user(asked), says(question), *agreed) == [("user", "Hello.")]
+
+
+def test_a_request_to_forget_takes_no_other_task_with_it() -> None:
+    task = user("Clean up."), says("Should I remove the old dump?")
+    forgotten = calls("mcp__mnemesh__forget"), says("It is gone.")
+    expected = [("user", "Clean up."), ("assistant", "Should I remove the old dump?")]
+    assert kept(*task, user("Forget my old address."), *forgotten) == expected
+    meanwhile = {"type": "attachment", "attachment": {"type": "queued_command"}}
+    meanwhile["attachment"]["prompt"] = "By the way, forget my old address."
+    assert kept(user("Clean up."), calls(), meanwhile, *forgotten) == expected[:1]
+
+
+def test_a_short_answer_stays_when_another_hook_continues_its_exchange() -> None:
+    lines = says("Done."), user("Stop hook feedback:\nRun the tests", isMeta=True), calls()
+    assert kept(*lines) == [("assistant", "Done.")]
+
+
+def test_an_unanswered_prompt_that_a_fork_has_copied_is_left_out() -> None:
+    copied = user("I live at 9 Kiln Row.", promptId="b", turnPromptId="a")
+    assert kept(copied, user("Go on.", promptId="b", turnPromptId="b")) == [("user", "Go on.")]
 
 
 def test_the_hook_waits_for_the_lines_before_the_last_message(tmp_path: Path, monkeypatch) -> None:

@@ -121,6 +121,7 @@ class CodingTurns:
                 message,
                 text=text if number else message.text,
                 whole=text,
+                raw=None if number or said.raw == said.original else said.raw,
                 fields=fields | {"transcript": origin},
                 conversation=f"{self._harness}:{session}" if place.session else None,
                 key=str(uuid) if uuid and not number else None,

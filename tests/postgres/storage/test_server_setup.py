@@ -93,8 +93,9 @@ async def test_a_name_is_found_in_any_case_in_the_locale_c(
 
 
 def test_no_query_changes_case_by_the_locale_of_the_database() -> None:
+    # `lost` is a range of numbers, and `lower` and `upper` give its bounds.
     by_locale = re.compile(
-        r"\b(?:lower|upper|initcap)\((?!upper\(|[^()]*(?:\([^()]*)?COLLATE)|ILIKE"
+        r"\b(?:lower|upper|initcap)\((?!upper\(|lost\)|[^()]*(?:\([^()]*)?COLLATE)|ILIKE"
     )
     queries = [query for path in SQL_DIR.glob("*.sql") for query in load(path.stem)]
     assert [query.name for query in queries if by_locale.search(query.text)] == []

@@ -132,7 +132,9 @@ class ClaudeCode(Assistant):
     def _amend(self, choice: str, comment: str) -> None:
         self.terminal.select(choice)
         self.terminal.press_until("Tab", lambda: "and tell Claude" in self.terminal.screen())
-        self.terminal.submit(self.expected.typed(comment))
+        self.terminal.submit_until(
+            self.expected.typed(comment), lambda: "want to proceed?" not in self.terminal.screen()
+        )
 
     def _revise_and_approve_plan(self) -> None:
         self._enter_plan_mode()

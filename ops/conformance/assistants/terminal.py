@@ -57,6 +57,16 @@ class Terminal:
         self.write(text)
         self.press("Enter")
 
+    def submit_until(self, text: str, has_worked: Callable[[], bool]) -> None:
+        """Repeat a text that has no effect, since a dialog that has just opened may discard it."""
+
+        def submit() -> None:
+            if text not in self.screen():
+                self.write(text)
+            self.press("Enter")
+
+        repeat_until(submit, has_worked, f"an effect of {text!r}")
+
     def select(self, label: str) -> None:
         """Wait for a menu with this entry, and move its cursor there."""
         self.wait_for(f". {label}")

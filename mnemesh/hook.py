@@ -163,7 +163,7 @@ def record_event(
         for who, text in said:
             record(who, text)
         if prompt:
-            return prompt if len(prompt) <= 2 * QUERY else f"{prompt[:QUERY]} {prompt[-QUERY:]}"
+            return query_of(prompt)
     elif name == "PostCompact":
         if not progress.is_compacted:  # else SessionStart came first, and its context is new
             progress.shown = []
@@ -173,6 +173,11 @@ def record_event(
     elif name == "SessionEnd":
         record("end")
     return None
+
+
+def query_of(prompt: str) -> str:
+    """What is searched for with a prompt."""
+    return prompt if len(prompt) <= 2 * QUERY else f"{prompt[:QUERY]} {prompt[-QUERY:]}"
 
 
 def pieces(text: str) -> Iterator[str]:

@@ -26,7 +26,7 @@ NAMES: Final = {
     "gossip": "up to 1,000 simulated nodes, and the cost of sharing on real ones: [FOLDER]",
     "ask": "what a small team and simulated members find, next to one store (4 minutes)",
     "interests": "what agents hear and full members hold, against labels: FOLDER (25 minutes)",
-    "sessions": "appends, contexts, and the hooks next to the last release's: [COMMIT] (2 minutes)",
+    "sessions": "appends next to batches, a context next to a recall, and the hook (1 minute)",
     "retention": "chats while a new TTL deletes half of all turns: [FOLDER] (45 minutes)",
     "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
     "backup": "encrypted backups, restores and erasures next to plain ones (30 minutes)",
@@ -71,7 +71,7 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         nargs="*",
         metavar="FOLDER",
         help="the data of `chat`, `retention`, `quality`, `interests`, `gossip` and `against`;"
-        " the commit that `against` and `sessions` compare with,"
+        " the commit that `against` compares with,"
         " or the commit or checkout for `million`",
     )
     parser.add_argument(
@@ -92,7 +92,7 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         "--part",
         help="gossip: parts with commas between them, such as sharing or any of its loads"
         f" ({', '.join(LOADS)});"
-        " ask: run only this part; quality: bundled, minilm, signals, graph or teams;"
+        " ask: run only this part; quality: bundled, minilm, signals, graph, teams or coding;"
         " interests: watch or mesh;"
         " chat: any of pgvector, history, session, tokens, http, returning, reader, nodes,"
         " minilm and release, with commas between them;"

@@ -22,6 +22,8 @@ from node.embed.onnx import load_onnx
 from node.process.workspace import Workspace
 from node.search.ranking.signals import SIGNALS
 from ops.bench import (
+    coding_logs,
+    coding_quality,
     context_quality,
     conversation_quality,
     graph_quality,
@@ -55,7 +57,12 @@ TARGETS: Final = {
     MINILM: {"prefs": 0.86, "cues": 0.37, "beam": 0.70, "updates": 0.94, "hotpot": 0.89},
 }
 """With the bundled model, other tasks must reach BM25. MiniLM runs only on the tasks named here."""
-PARTS: Final = (BUNDLED, MINILM, "signals", "graph", "teams")
+PARTS: Final = (BUNDLED, MINILM, "signals", "graph", "teams", "coding")
+OWN_FILES: Final[dict[str | None, str]] = {
+    "teams": team_runs.FILES,
+    "coding": f"{coding_logs.FILE} or {coding_logs.TRANSCRIPTS}/NAME/*.jsonl",
+}
+"""The parts that read no corpora."""
 UNRELATED: Final = Path(__file__).with_name("unrelated_prompts.txt")
 PERSONAL: Final = ("prefs", "cues")
 """The tasks whose memories are about one person's life, and so unrelated to those prompts."""
@@ -79,10 +86,11 @@ def run(
         raise SystemExit("--without takes only signals, cold, contexts and release")
     if part not in (None, *PARTS):
         raise SystemExit(f"--part takes one of {', '.join(PARTS)}")
-    tasks = quality_tasks.load(Path(folders[0])) if folders and part != "teams" else []
+    tasks = quality_tasks.load(Path(folders[0])) if folders and part not in OWN_FILES else []
     teams = team_runs.load(Path(folders[0])) if folders and part in (None, "teams") else {}
-    if not tasks and not teams:
-        files = team_runs.FILES if part == "teams" else "*.json.gz"
+    developers = coding_logs.load(Path(folders[0])) if folders and part in (None, "coding") else []
+    if not (tasks or teams or developers):
+        files = OWN_FILES.get(part, "*.json.gz")
         console.print(f"name a folder with {files} files; docs/performance.md has their format")
         return 2
     code = _run_tasks(tasks, folders, without, part, console) if tasks else 0
@@ -90,6 +98,8 @@ def run(
         code |= team_quality.run(console, teams, with_cold="cold" not in without)
         if "release" not in without:
             code |= team_times.run(console, teams, size)
+    if developers:
+        code |= coding_quality.run(console, developers, with_release="release" not in without)
     return code
 
 

@@ -1,8 +1,11 @@
-"""Sessions: appends next to batches, a context next to a recall, the hook's time and tokens."""
+"""Sessions: appends next to batches, a context next to a recall, and the hook's time."""
 
 from __future__ import annotations
 
+import json
 import statistics
+import subprocess
+import sys
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -12,9 +15,7 @@ from rich.console import Console
 
 from mnemesh import BlockingClient
 from mnemesh.assistants.repository import repository
-from ops.bench import session_tokens
 from ops.bench.bench_node import on_a_node
-from ops.bench.releases import LAST_RELEASE
 from ops.bench.result import Result
 from ops.mesh.nodes import Node
 from ops.tooling.conversations import make_conversations
@@ -28,14 +29,14 @@ QUESTIONS: Final = 300
 HOOKS: Final = 40
 
 
-def run(console: Console, size: int = SIZE, folders: Sequence[str] = (LAST_RELEASE,)) -> int:
-    """Run the benchmark; `folders` has the commit whose hooks it compares with."""
+def run(console: Console, size: int = SIZE) -> int:
+    """Run the benchmark; returns the exit code."""
     limits = {name: {"max": 1_000_000} for name in ("remember", "recall")}
-    measure = partial(_measure, size, folders[0])
+    measure = partial(_measure, size)
     return on_a_node("sessions", "plain", 2 * size, measure, console, auth={"rate_limits": limits})
 
 
-def _measure(size: int, commit: str, node: Node, result: Result, console: Console) -> None:
+def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     turns, questions = make_conversations(PAIRS)
     while len(turns) < size:
         turns += make_conversations(PAIRS, seed=len(turns))[0]
@@ -65,8 +66,6 @@ def _measure(size: int, commit: str, node: Node, result: Result, console: Consol
     result.figures["hook_median_ms"] = round(statistics.median(times), 1)
     slow = round(times[int(0.95 * len(times)) - 1], 1)
     result.aim("hook", "ms of the prompt hook as a process, 95th percentile", slow, "<=", 150)
-    console.print(f"playing a session of 20 prompts with this checkout and with {commit} ...")
-    session_tokens.measure(result, commit)
 
 
 def _store(node: Node, texts: Sequence[str]) -> tuple[float, float]:
@@ -96,16 +95,26 @@ def _medians(calls: dict[str, Callable[[str], object]], asked: Sequence[str]) ->
 
 def _hook_times(node: Node, prompts: Sequence[str]) -> list[float]:
     """Milliseconds of the installed command, run by a shell, each time in a new session."""
-    fire = session_tokens.installed_hook(node, node.workspace.parent)
-    contexts: list[str] = []
+    command = _install_hook(node)
 
     def submit(number: int, prompt: str) -> None:
-        contexts.append(fire("UserPromptSubmit", f"hook-{number}", prompt=prompt))
+        event = {"hook_event_name": "UserPromptSubmit", "prompt": prompt}
+        event |= {"session_id": f"hook-{number}", "cwd": str(node.workspace.parent)}
+        printed = subprocess.check_output(["sh", "-c", command], input=json.dumps(event).encode())
+        if problem := json.loads(printed or "{}").get("systemMessage"):
+            raise TimeoutError(problem)
 
-    times = [1000 * _seconds(partial(submit, *each)) for each in enumerate(prompts)]
-    if 2 * contexts.count("") > len(contexts):  # a few prompts may match nothing
-        raise TimeoutError("the hook returned no context for most prompts")
-    return times
+    return [1000 * _seconds(partial(submit, *each)) for each in enumerate(prompts)]
+
+
+def _install_hook(node: Node) -> str:
+    """Install the hooks for the node; returns the command that is run for a prompt."""
+    settings = node.workspace.with_suffix(".json")
+    install = ["hooks", "install", "claude-code", f"--settings={settings}"]
+    command = [sys.executable, "-P", "-m", "mnemesh", *install]
+    subprocess.run(command, env=node.environment(), check=True, capture_output=True)
+    (group,) = json.loads(settings.read_text(encoding="utf-8"))["hooks"]["UserPromptSubmit"]
+    return str(group["hooks"][0]["command"])
 
 
 def _seconds(work: Callable[[], object]) -> float:

@@ -14,12 +14,14 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Sequence
+from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
 import msgspec
 from rich.console import Console
 
+from ops.bench import coding_logs
 from ops.bench.interests import subjects
 from ops.bench.quality_tasks import Asked, Corpus, Turn
 from ops.bench.team_runs import Message, Question, Run, Team
@@ -36,6 +38,7 @@ SMALLEST: Final = {
         f"{DATA} --part graph",
         f"{DATA} --part teams --without release",
         f"{DATA} --part teams --without cold --size 50",
+        f"{DATA} --part coding",
     ],
     "peers": ["--size 300"],
     "against": [f"{DATA} --size 600", "--part laptop --size 100", "--part index --size 200"],
@@ -70,6 +73,7 @@ def run(console: Console, folders: Sequence[str] = tuple(SMALLEST)) -> int:
         write_talks(Path(data))
         write_subjects(Path(data))
         write_team_runs(Path(data))
+        write_transcripts(Path(data))
         for name, options in [(x, each) for x in folders for each in SMALLEST[x]]:
             words = [data if word == DATA else word for word in options.split()]
             begun, output = time.monotonic(), _output_of(name, *words)
@@ -129,6 +133,27 @@ def write_team_runs(folder: Path) -> None:
         questions.append(Question("task", task, (outcome,)))
     data = msgspec.json.encode(Team(tuple(runs), tuple(questions)))
     (folder / "team-runs-generated.json.gz").write_bytes(gzip.compress(data))
+
+
+def write_transcripts(folder: Path) -> None:
+    """Write three short conversations as Claude Code does, for `bench quality --part coding`."""
+    project = folder / coding_logs.TRANSCRIPTS / "shop"
+    project.mkdir(parents=True)
+    for day, page in enumerate(("checkout", "search", "checkout")):
+        said = {
+            "user": f"Why is the {page} page slow?",
+            "assistant": f"The {page} page loads each product with a query of its own.",
+        }
+        lines = [
+            {
+                "type": role,
+                "uuid": f"{day}-{role}",
+                "timestamp": (START + timedelta(days=day)).isoformat(),
+                "message": {"role": role, "content": text},
+            }
+            for role, text in said.items()
+        ]
+        (project / f"{day}.jsonl").write_bytes(msgspec.json.Encoder().encode_lines(lines))
 
 
 def write_subjects(folder: Path) -> None:

@@ -10,7 +10,17 @@ from typing import Any, Final
 
 from node.api.operation import Operation
 
-SUBJECTS: Final = ("memory", "search", "agents", "sessions", "knowledge", "privacy", "admin", "a2a")
+SUBJECTS: Final = (
+    "memory",
+    "search",
+    "agents",
+    "contexts",
+    "sessions",
+    "knowledge",
+    "privacy",
+    "admin",
+    "a2a",
+)
 """The packages of `node` that have a subpackage `operations`."""
 
 

@@ -30,7 +30,7 @@ SUBJECTS: Final = (
     Subject(
         "Conversations",
         "The context for a prompt, a user's profile, and recorded sessions.",
-        ("sessions",),
+        ("contexts", "sessions"),
         ("context", "append_turns", "profile", "start_session", "end_session"),
     ),
     Subject(

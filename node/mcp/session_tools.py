@@ -6,11 +6,11 @@ from typing import Any
 
 from mnemesh.scrub import scrub
 from node.api.results import as_json
+from node.contexts.operations.context import PromptContext, UserProfile, context, profile
 from node.mcp.arguments import read_arguments
 from node.mcp.catalog import FILTERS
 from node.mcp.local_times import local_date
 from node.mcp.tool_call import ToolAnswer, ToolCall, with_ttl_seconds
-from node.sessions.operations.context import PromptContext, UserProfile, context, profile
 from node.sessions.operations.sessions import AppendedTurns, append_turns, end_session
 from node.sessions.outcome_text import outcome_text
 

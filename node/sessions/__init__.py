@@ -1,1 +1,1 @@
-"""Sessions: conversations as they happen, and the context for their prompts."""
+"""Stores conversations as they happen: their turns, sessions and summaries."""

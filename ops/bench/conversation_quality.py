@@ -19,8 +19,8 @@ from typing import Final
 import msgspec
 
 from mnemesh.client import Client
-from node.sessions.packing import DATE_TOKENS
-from node.sessions.tokens import count_tokens
+from node.contexts.packing import DATE_TOKENS
+from node.contexts.tokens import count_tokens
 from ops.bench.port_clients import drive
 from ops.bench.quality_tasks import Task
 from ops.bench.result import Result

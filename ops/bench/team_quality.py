@@ -11,7 +11,7 @@ from typing import Final
 from rich.console import Console
 from rich.table import Table
 
-from node.sessions.tokens import count_tokens
+from node.contexts.tokens import count_tokens
 from ops.bench import quality_tasks, team_runs
 from ops.bench.bench_node import keep_a_tenth, on_a_node
 from ops.bench.result import Result

@@ -14,9 +14,9 @@ import yaml
 
 from mnemesh.client import MemoryDraft, open_client
 from node.agentport import listener
+from node.contexts.history.values import STATEMENT_BONUSES
 from node.monitoring import gauges
 from node.search.ranking.signals import SIGNALS
-from node.sessions.values import STATEMENT_BONUSES
 from ops.bench import rare_notes
 from tests.guards.labelled_set import MEMORIES, NOW, QUESTIONS, flattened, message, moment
 from tests.guards.quiet_node import SlowClock, dsn_of, quiet_node
@@ -117,9 +117,9 @@ async def test_the_context_reaches_its_floor(client, slow_clock):
 
 async def test_the_context_falls_below_its_floor_without_any_one_rule(client, slow_clock):
     switched_off = {
-        "node.sessions.offers.MATCHING_TEXTS": 0,
-        "node.sessions.values.LAST_TURN_BONUS": 0.0,
-        "node.sessions.values.STATEMENT_BONUSES": 0 * STATEMENT_BONUSES,
+        "node.contexts.history.offers.MATCHING_TEXTS": 0,
+        "node.contexts.history.values.LAST_TURN_BONUS": 0.0,
+        "node.contexts.history.values.STATEMENT_BONUSES": 0 * STATEMENT_BONUSES,
     }
     unnoticed = []
     for name, value in switched_off.items():

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final, get_args
 
+from node.contexts.small_talk import is_pleasantry
 from node.knowledge.assertion_changes import Predicate
 from node.knowledge.fact_rules import FoundFact, start_in
 from node.knowledge.model.passages import Passage
@@ -23,7 +24,6 @@ from node.knowledge.model.prompt import Answer
 from node.knowledge.model.slots import Slots
 from node.knowledge.model.support import Origins, Quote, confirmation_of, locate_quote
 from node.knowledge.sourced_facts import THE_USER, SourcedFact, speaker_of
-from node.sessions.small_talk import is_pleasantry
 from storage.model import Memory, iso_time, to_ms
 from storage.rows.knowledge.model_inputs import KnownClaim
 from storage.rows.maintenance.model_jobs import FactCounts

@@ -1,1 +1,1 @@
-"""The API of sessions and of the context for a prompt."""
+"""The operations on sessions and their turns."""

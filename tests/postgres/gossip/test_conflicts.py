@@ -8,8 +8,8 @@ from node.access.authority import Credential
 from node.access.tokens import Permission
 from node.api.inputs import parse
 from node.api.operation import Call
+from node.contexts.operations.context import ContextInput, context
 from node.search.operations.recall import RecallInput, recall
-from node.sessions.operations.context import ContextInput, context
 from tests.support.ageing import SHIPS
 from tests.support.mesh import until
 

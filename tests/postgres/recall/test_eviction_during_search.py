@@ -2,10 +2,10 @@
 
 import pytest
 
+from node.contexts.history.rows import CandidateReader
 from node.search.finder import Finder
 from node.search.query import RecallQuery
 from node.search.recall import recall
-from node.sessions.history_rows import CandidateReader
 from storage.filters import NO_FILTERS
 
 

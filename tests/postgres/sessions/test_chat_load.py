@@ -194,7 +194,7 @@ async def test_a_passage_is_found_by_the_start_of_a_compound(edge: Edge) -> None
 
 
 async def test_a_history_that_is_cut_short_is_marked(edge: Edge, monkeypatch) -> None:
-    monkeypatch.setattr("node.sessions.history_rows.MAX_NEWEST", 5)
+    monkeypatch.setattr("node.contexts.history.rows.MAX_NEWEST", 5)
     await pad(edge, "long")
     await make_cold(edge)
     edge.services.index.cold.report_damage(OSError())

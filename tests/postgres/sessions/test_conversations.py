@@ -120,8 +120,8 @@ async def test_small_talk_is_no_answer(edge: Edge) -> None:
 
 
 async def test_a_vital_answer_outlasts_the_newest_memories(edge: Edge, monkeypatch) -> None:
-    monkeypatch.setattr("node.sessions.history_rows.MAX_NEWEST", 5)
-    monkeypatch.setattr("node.sessions.history_rows.MAX_NEAREST", 5)
+    monkeypatch.setattr("node.contexts.history.rows.MAX_NEWEST", 5)
+    monkeypatch.setattr("node.contexts.history.rows.MAX_NEAREST", 5)
     await say(edge, DAYS[0], "hello", "Any allergies?", "Yes, prawns.", "Noted.")
     await pad(edge, "long")
     await edge.world.change("UPDATE memories SET standing = NULL")  # as 0.4 stored them

@@ -9,8 +9,8 @@ from datetime import timedelta
 
 import pytest
 
-from node.sessions import team_passages
-from node.sessions.team_turns import MAX_TURNS
+from node.contexts.work import team_passages
+from node.contexts.work.team_turns import MAX_TURNS
 from storage.model import ReadPolicy
 from tests.support.memory_calls import post
 from tests.support.services import Edge, edge

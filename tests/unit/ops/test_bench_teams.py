@@ -8,7 +8,7 @@ import io
 import pytest
 from rich.console import Console
 
-from node.sessions.tokens import count_tokens
+from node.contexts.tokens import count_tokens
 from ops.bench import quality, quality_tasks, smoke, team_quality, team_runs, team_stores
 from ops.bench.team_runs import Message, Question, Run, Team
 

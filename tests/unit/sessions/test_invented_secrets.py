@@ -19,7 +19,7 @@ from typing import Any, Final
 import pytest
 
 from mnemesh.credentials import REDACTED, without_credentials
-from node.sessions.secret_texts import has_secret
+from node.contexts.secret_texts import has_secret
 
 SAMPLES: Final = 20
 PACKAGES: Final = ("httpx", "starlette", "uvicorn", "asyncpg", "mcp", "huggingface_hub", "rich")

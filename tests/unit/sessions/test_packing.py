@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from mnemesh.hook import PIECE, pieces
 from mnemesh.scrub import scrub
-from node.sessions.packing import Entry, Packing
-from node.sessions.tokens import tokenizer
+from node.contexts.packing import Entry, Packing
+from node.contexts.tokens import tokenizer
 
 NOON = datetime(2025, 3, 1, 12, tzinfo=UTC)
 

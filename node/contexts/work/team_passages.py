@@ -10,14 +10,14 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from node.sessions.candidates import Mask, Places, places_in
-from node.sessions.entries import Entries
-from node.sessions.offers import MIN_COVERAGE_FOR_SECRETS, Offers
-from node.sessions.packing import Packing
-from node.sessions.secret_texts import has_secret
-from node.sessions.small_talk import is_pleasantry, is_trace
-from node.sessions.team_turns import BEST_CONVERSATIONS, LAST_TURNS, Team
-from node.sessions.values import NOVELTY_WEIGHT, TurnSignals, passage_values
+from node.contexts.entries import Entries
+from node.contexts.history.candidates import Mask, Places, places_in
+from node.contexts.history.offers import MIN_COVERAGE_FOR_SECRETS, Offers
+from node.contexts.history.values import NOVELTY_WEIGHT, TurnSignals, passage_values
+from node.contexts.packing import Packing
+from node.contexts.secret_texts import has_secret
+from node.contexts.small_talk import is_pleasantry, is_trace
+from node.contexts.work.team_turns import BEST_CONVERSATIONS, LAST_TURNS, Team
 from storage.model import NO_DETAILS, AgentId, Resident
 from storage.text.passage_pool import PassagePool
 from storage.text.passages import best_parts, keywords_of, quote_parts

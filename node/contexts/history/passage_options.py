@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from node.sessions.candidates import Candidates
-from node.sessions.offers import WordMatches
-from node.sessions.small_talk import is_pleasantry
+from node.contexts.history.candidates import Candidates
+from node.contexts.history.offers import WordMatches
+from node.contexts.small_talk import is_pleasantry
 from storage.text.passages import (
     Keyword,
     Passage,

@@ -11,10 +11,10 @@ from typing import Final
 
 import numpy as np
 
-from node.sessions.candidates import NONE, Mask, Places, places_in
-from node.sessions.offers import ENTRIES_WITH_UPDATE, MIN_COVERAGE_FOR_SECRETS, Offers
-from node.sessions.tokens import CHARS_PER_TOKEN
-from node.sessions.values import ENTRY_OVERHEAD_CHARS
+from node.contexts.history.candidates import NONE, Mask, Places, places_in
+from node.contexts.history.offers import ENTRIES_WITH_UPDATE, MIN_COVERAGE_FOR_SECRETS, Offers
+from node.contexts.history.values import ENTRY_OVERHEAD_CHARS
+from node.contexts.tokens import CHARS_PER_TOKEN
 from storage.text.cues import Weight
 from storage.text.passage_pool import PASSAGE_BYTES
 from storage.text.quotes import MAX_ANSWER_CHARS, MAX_WHOLE_CHARS

@@ -24,8 +24,8 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from node.contexts.history.candidates import Candidates, Floats, Mask, Places, places_in
 from node.search.recall import RecallResult
-from node.sessions.candidates import Candidates, Floats, Mask, Places, places_in
 from storage.filter_columns import speaker_label
 from storage.kernels.vectors import Centred
 from storage.model import to_ms

@@ -22,22 +22,22 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from node.contexts.entries import Entries
+from node.contexts.history.candidates import Candidates, id_of
+from node.contexts.history.chooser import Chooser
+from node.contexts.history.offers import ContextRequest, Offers, is_own_turn
+from node.contexts.history.opening import Opening, read_opening, recent_entries, summary_entry
+from node.contexts.history.profile import Claims, Profile, profile_of, read_claims
+from node.contexts.history.rows import CandidateReader, resident_turns
+from node.contexts.history.shortlist import Shortlist
+from node.contexts.packing import Entry, Packing
+from node.contexts.work import briefing
+from node.contexts.work.team_rows import TeamReader
+from node.contexts.work.team_turns import Team
 from node.search.degraded import COLD_NOT_SEARCHED, CONFLICTS_UNCHECKED
 from node.search.recall import RecallResult
-from node.sessions import briefing
-from node.sessions.candidates import Candidates, id_of
-from node.sessions.chooser import Chooser
-from node.sessions.entries import Entries
-from node.sessions.history_rows import CandidateReader, resident_turns
-from node.sessions.offers import ContextRequest, Offers, is_own_turn
-from node.sessions.opening import Opening, read_opening, recent_entries, summary_entry
-from node.sessions.packing import Entry, Packing
-from node.sessions.profile import Claims, Profile, profile_of, read_claims
-from node.sessions.shortlist import Shortlist
 from node.sessions.store import Sessions
 from node.sessions.summaries import EXTRACTIVE
-from node.sessions.team_rows import TeamReader
-from node.sessions.team_turns import Team
 from storage.model import NO_DETAILS, MemoryId, Resident
 from storage.row_table import is_listed
 from storage.rows.memory import memory_lists, sessions

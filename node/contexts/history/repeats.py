@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable
 
-from node.sessions.candidates import NONE, Candidates
-from node.sessions.packing import Entry, Packing
-from node.sessions.profile import Profile
+from node.contexts.history.candidates import NONE, Candidates
+from node.contexts.history.profile import Profile
+from node.contexts.packing import Entry, Packing
 from storage.model import MemoryId
 from storage.text.compare.wording import numbers_in, topics_of
 from storage.text.languages import words_of

@@ -9,9 +9,9 @@ from typing import Final
 
 import numpy as np
 
-from node.sessions.entries import Entries
-from node.sessions.offers import ContextRequest
-from node.sessions.small_talk import is_pleasantry, is_trace
+from node.contexts.entries import Entries
+from node.contexts.history.offers import ContextRequest
+from node.contexts.small_talk import is_pleasantry, is_trace
 from storage.model import Resident
 from storage.postgres.pool import Tx
 from storage.rows.memory import standing

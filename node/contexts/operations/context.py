@@ -29,6 +29,19 @@ from node.api.inputs import (
 from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, Time
 from node.api.route import MAX_IMPORT, Route
+from node.contexts.context import (
+    Background,
+    fill,
+    log_record,
+    read_background,
+)
+from node.contexts.entries import Entries
+from node.contexts.history.offers import ContextRequest, is_own_turn
+from node.contexts.history.profile import Kind, exchanges_of, read_claims
+from node.contexts.packing import HEADINGS, Entry, Section
+from node.contexts.small_talk import is_pleasantry
+from node.contexts.tokens import tokenizer
+from node.contexts.work.team_turns import combined_score
 from node.process.roles import Role
 from node.search import recall as local
 from node.search.degraded import CATCHING_UP, NOT_IN_STEP, WENT_BACK
@@ -47,21 +60,8 @@ from node.search.query import MAX_LIMIT, RecallQuery, reads_graph
 from node.search.recall import RecallResult
 from node.search.settings import RecallReach
 from node.search.traversal import walk_from
-from node.sessions.context import (
-    Background,
-    fill,
-    log_record,
-    read_background,
-)
-from node.sessions.entries import Entries
-from node.sessions.offers import ContextRequest, is_own_turn
 from node.sessions.operations.sessions import Key
-from node.sessions.packing import HEADINGS, Entry, Section
-from node.sessions.profile import Kind, exchanges_of, read_claims
-from node.sessions.small_talk import is_pleasantry
 from node.sessions.store import session_key
-from node.sessions.team_turns import combined_score
-from node.sessions.tokens import tokenizer
 from node.validation import field_error
 from storage.conversations import TURN, ConversationKey, conversation_key
 from storage.filters import Filters

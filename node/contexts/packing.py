@@ -22,7 +22,7 @@ from zlib import crc32
 import msgspec
 
 from mnemesh.scrub import TAG
-from node.sessions.tokens import CHARS_PER_TOKEN, count_tokens
+from node.contexts.tokens import CHARS_PER_TOKEN, count_tokens
 from storage.model import EPOCH, MemoryId, Resident, id_text
 from storage.text.quotes import GAP
 

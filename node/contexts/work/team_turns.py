@@ -16,10 +16,10 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from node.contexts.history.candidates import Mask, Places, id_of, places_in
+from node.contexts.packing import Conversation
+from node.contexts.work.turn_labels import Labels, Rows, label_of, labels_of
 from node.search.hits import RecallHit
-from node.sessions.candidates import Mask, Places, id_of, places_in
-from node.sessions.packing import Conversation
-from node.sessions.turn_labels import Labels, Rows, label_of, labels_of
 from storage.conversations import LONGEST_SILENCE_MS, ConversationKey, conversation_key
 from storage.filter_columns import AGENT
 from storage.model import NO_DETAILS, AgentId, MemoryId, Resident

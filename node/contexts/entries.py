@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 
 import msgspec
 
+from node.contexts.packing import Conversation, Entry, Section
 from node.search.conflicts import Rivals, rivals_of
 from node.search.context import SearchContext
-from node.sessions.packing import Conversation, Entry, Section
 from storage.conversations import TURN
 from storage.filters import CONVERSATION, repository_of
 from storage.model import NO_DETAILS, AgentProfile, Memory, MemoryId, Resident

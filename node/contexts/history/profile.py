@@ -12,12 +12,12 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
+from node.contexts.entries import Entries
+from node.contexts.history.candidates import Candidates
+from node.contexts.packing import Entry, Section
+from node.contexts.secret_texts import has_secret
+from node.contexts.small_talk import is_pleasantry
 from node.search.hits import PATH_SEPARATOR
-from node.sessions.candidates import Candidates
-from node.sessions.entries import Entries
-from node.sessions.packing import Entry, Section
-from node.sessions.secret_texts import has_secret
-from node.sessions.small_talk import is_pleasantry
 from storage.filters import Filters, in_repository, passes
 from storage.model import NO_DETAILS, Memory, MemoryId, Resident, Visibility
 from storage.postgres.pool import Tx

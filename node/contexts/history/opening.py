@@ -7,9 +7,9 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from node.sessions.entries import Entries
-from node.sessions.packing import Entry, Section
-from node.sessions.small_talk import is_pleasantry, is_trace
+from node.contexts.entries import Entries
+from node.contexts.packing import Entry, Section
+from node.contexts.small_talk import is_pleasantry, is_trace
 from node.sessions.store import session_key
 from node.sessions.summaries import EXTRACTIVE, Summary, quotation, summaries
 from storage.filters import NO_FILTERS, Filters, passes

@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from node.sessions.candidates import Mask, Places
+from node.contexts.history.candidates import Mask, Places
 from storage.conversations import LONGEST_SILENCE_MS, TURN, ConversationKey
 from storage.filter_columns import AGENT, HAS_USER, IS_GLOBAL, SEQUENCE, SOURCE_TYPE
 

@@ -15,18 +15,18 @@ from typing import Final, NamedTuple
 import msgspec
 import numpy as np
 
-from node.search.hits import RecallHit
-from node.search.recall import RecallResult
-from node.sessions.candidates import NONE, Candidates, Mask, places_in
-from node.sessions.packing import Section
-from node.sessions.small_talk import is_pleasantry, is_trace
-from node.sessions.team_turns import (
+from node.contexts.history.candidates import NONE, Candidates, Mask, places_in
+from node.contexts.history.values import Values
+from node.contexts.packing import Section
+from node.contexts.small_talk import is_pleasantry, is_trace
+from node.contexts.work.team_turns import (
     Team,
     TurnHit,
     combined_score,
 )
-from node.sessions.turn_labels import are_shared_turns, find_labels, hours_of
-from node.sessions.values import Values
+from node.contexts.work.turn_labels import are_shared_turns, find_labels, hours_of
+from node.search.hits import RecallHit
+from node.search.recall import RecallResult
 from storage.conversations import conversation_key
 from storage.filters import Filters
 from storage.model import NO_DETAILS, MemoryId, Resident

@@ -11,12 +11,9 @@ from typing import Any, Final, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from node.search.context import SearchContext
-from node.search.query import now_ms
-from node.search.recall import RecallResult
-from node.sessions.candidates import id_of
-from node.sessions.offers import ContextRequest, turn_hits
-from node.sessions.team_turns import (
+from node.contexts.history.candidates import id_of
+from node.contexts.history.offers import ContextRequest, turn_hits
+from node.contexts.work.team_turns import (
     BEST_CONVERSATIONS,
     LATEST_RUNS,
     ROW_NAMES,
@@ -26,7 +23,7 @@ from node.sessions.team_turns import (
     choose_turns,
     with_records,
 )
-from node.sessions.turn_labels import (
+from node.contexts.work.turn_labels import (
     are_shared_turns,
     find_labels,
     hours_of,
@@ -34,6 +31,9 @@ from node.sessions.turn_labels import (
     label_of,
     labels_of,
 )
+from node.search.context import SearchContext
+from node.search.query import now_ms
+from node.search.recall import RecallResult
 from storage import row_table
 from storage.conversations import ConversationKey
 from storage.filter_columns import AGENT, HAS_USER, PROJECT, applies_in

@@ -12,14 +12,14 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from node.contexts.history.candidates import Candidates, Columns, Floats, Mask, id_of
+from node.contexts.work.team_rows import ScopePlaces, TeamReader, column_at
+from node.contexts.work.team_turns import Team
 from node.search.context import SearchContext
 from node.search.finder import Finder
 from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import now_ms
 from node.search.stages import Stages
-from node.sessions.candidates import Candidates, Columns, Floats, Mask, id_of
-from node.sessions.team_rows import ScopePlaces, TeamReader, column_at
-from node.sessions.team_turns import Team
 from storage import filter_columns, row_table
 from storage.cold.segment import Damaged, keys_of_ids
 from storage.filters import NO_FILTERS, Filters, in_repository

@@ -1,0 +1,1 @@
+"""The operations that return contexts and profiles."""

@@ -20,31 +20,29 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
-import msgspec
-
+from node.contexts.columns import id_of
 from node.contexts.entries import Entries
-from node.contexts.history.candidates import Candidates, id_of
+from node.contexts.history.candidates import Candidates
 from node.contexts.history.chooser import Chooser
-from node.contexts.history.offers import ContextRequest, Offers, is_own_turn
+from node.contexts.history.offers import Offers
 from node.contexts.history.opening import Opening, read_opening, recent_entries, summary_entry
-from node.contexts.history.profile import Claims, Profile, profile_of, read_claims
-from node.contexts.history.rows import CandidateReader, resident_turns
+from node.contexts.history.profile import profile_of
+from node.contexts.history.rows import CandidateReader
 from node.contexts.history.shortlist import Shortlist
-from node.contexts.packing import Entry, Packing
+from node.contexts.packing import Packing
+from node.contexts.request import Background, ContextRequest, is_own_turn
+from node.contexts.standing import Profile, first_entries, named_constraints
+from node.contexts.tables import Tables
 from node.contexts.work import briefing
 from node.contexts.work.team_rows import TeamReader
 from node.contexts.work.team_turns import Team
 from node.search.degraded import COLD_NOT_SEARCHED, CONFLICTS_UNCHECKED
 from node.search.recall import RecallResult
-from node.sessions.store import Sessions
 from node.sessions.summaries import EXTRACTIVE
-from storage.model import NO_DETAILS, MemoryId, Resident
+from storage.model import MemoryId, Resident
 from storage.row_table import is_listed
-from storage.rows.memory import memory_lists, sessions
-from storage.rows.memory.sessions import LoggedContext, Session, SessionKey
+from storage.rows.memory.sessions import LoggedContext, Session
 
-LAST_TURNS: Final = 3
-"""The turns that a follow-up refers to; the last may be the prompt itself."""
 EARLY_TURNS: Final = 4
 """Up to this length, a session may be no more than a greeting."""
 SHORTLIST_DEPTHS: Final = (1, 4, 16)
@@ -53,17 +51,6 @@ FULL_SHARE: Final = 0.85
 """The share of the budget from which a context counts as filled."""
 LOGGED_MATCHES: Final = 10
 """The best hits, whose words count as matching the prompt in the feedback of a session."""
-
-
-class Background(msgspec.Struct, frozen=True):
-    """What a context needs besides its candidates."""
-
-    session: Session | None = None
-    claims: Claims = ()
-    has_opening: bool = False
-    """Whether the context may tell where the last session ended."""
-    last_turns: Sequence[Resident] = ()
-    """Of the session, if the prompt may follow up on them."""
 
 
 class Filled(NamedTuple):
@@ -75,45 +62,6 @@ class Filled(NamedTuple):
     profile: Profile
     candidates: Candidates
     degraded: Sequence[str]
-
-
-async def read_background(
-    entries: Entries,
-    store: Sessions,
-    key: SessionKey | None,
-    wanted: ContextRequest,
-    *,
-    is_writer: bool,
-) -> Background:
-    """Read the session, if it exists, and the claims about the user.
-
-    In the middle of a session this needs no query, unless the agent has a knowledge graph. Only a
-    process that `is_writer` caches sessions, since a reader would not notice their changes.
-    """
-    context = entries.context
-    sections = wanted.sections
-    session = None if key is None else store.last_known(key)
-    turns = () if session is None else _last_turns(entries, session)
-    if key is not None and not turns:
-        session = await store.read(key, keep=is_writer)
-        if session is not None and session.next_position and wanted.may_follow_up:
-            first = max(session.next_position - LAST_TURNS, 0)
-            rows = await context.db.read(sessions.turns, session, context.now(), LAST_TURNS, first)
-            turns = list(map(entries.resident, rows))
-    is_start = key is not None and (session is None or session.next_position == 0)
-    has_section = "summary" in sections or "recent" in sections
-    has_opening = has_section and (is_start or wanted.with_opening)
-    claims = await read_claims(entries, wanted.filters)
-    return Background(session, claims, has_opening, turns if wanted.may_follow_up else ())
-
-
-def _last_turns(entries: Entries, session: Session) -> Sequence[Resident]:
-    """The session's last turns if all are resident, and if it still ends with them; else none."""
-    end = session.next_position
-    viewer = entries.context.agents.viewer(entries.agent.for_user(session.user_id))
-    found = resident_turns(entries.context, viewer, session.key, end - 1, LAST_TURNS - 1)
-    positions = [(each.details or NO_DETAILS).position for each in found]
-    return found if positions == list(range(max(end - LAST_TURNS, 0), end)) else ()
 
 
 async def fill(
@@ -131,7 +79,7 @@ async def fill(
     budget = wanted.max_tokens
     session = background.session
     hidden = None if wanted.own_turns else session
-    constraints = [rule for found in recalls for rule in await _named_constraints(entries, found)]
+    constraints = [rule for found in recalls for rule in await named_constraints(entries, found)]
 
     hits = [hit.memory for found in recalls for hit in found.hits]
     given = [*(memory for memory, _ in background.claims), *hits, *remote_turns]
@@ -141,7 +89,7 @@ async def fill(
     team_reader = None
     if queries and "memories" in wanted.sections and context.agents.has_colleagues(entries.agent):
         team_reader = TeamReader(context, viewer, recalls, wanted, hidden)
-    reader = CandidateReader(context, viewer, wanted.filters, queries, given, team_reader)
+    reader = CandidateReader(Tables(context, viewer, wanted.filters, queries, given), team_reader)
     candidates = await reader.read_columns()
     team = await reader.read_team()
     is_young = session is not None and session.next_position <= EARLY_TURNS
@@ -181,7 +129,8 @@ async def fill(
         profile = profile_of(entries, background.claims, candidates, wanted.filters)
         chooser = Chooser(entries, offers, profile)
         packing = chooser.packing
-        omitted = _add_constraints_and_pinned(entries, packing, constraints, profile, wanted)
+        first = first_entries(entries, constraints, profile)
+        omitted = sum(not packing.add([x]) for x in first if x.section in wanted.sections)
         options = chooser.options(shortlist.with_passage)
         if opening is not None:
             # A prompt that also names a subject needs room for what was said about it.
@@ -228,46 +177,6 @@ def _add_findings(entries: Entries, chooser: Chooser, findings: Iterable[Residen
     for finding in findings:
         if finding.id not in chooser.packing and not chooser.is_secret(finding):
             chooser.packing.add([entries.of("recent", finding)])
-
-
-def _add_constraints_and_pinned(
-    entries: Entries,
-    packing: Packing,
-    constraints: Sequence[Entry],
-    profile: Profile,
-    wanted: ContextRequest,
-) -> int:
-    """Add what comes before all options; returns the number of entries that did not fit."""
-    of_profile = [each.entry(entries) for each in profile.values() if each.kind == "constraint"]
-    pinned = [each.entry(entries) for each in profile.values() if each.kind == "pinned"]
-    by_wording = {
-        " ".join(entry.content.casefold().split()): entry for entry in (*constraints, *of_profile)
-    }
-    omitted = 0
-    for entry in (*by_wording.values(), *pinned):
-        if entry.section in wanted.sections and not packing.add([entry]):
-            omitted += 1
-    return omitted
-
-
-async def _named_constraints(entries: Entries, found: RecallResult) -> list[Entry]:
-    """The constraints on the entities that the query names."""
-    paths = {each.id: each.path for each in found.constraints if each.content}
-    if not paths:
-        return []
-    context = entries.context
-    viewer = context.agents.viewer(entries.agent)
-    rows = await context.db.read_committed(
-        lambda tx: memory_lists.visible_by_ids(
-            tx, list(paths), viewer, context.now(), superseded=True
-        )
-    )
-    known = {row.id: entries.resident(row) for row in rows}
-    return [
-        entries.of("constraints", known[claim_id], path)
-        for claim_id, path in paths.items()
-        if claim_id in known
-    ]
 
 
 def _add_opening(

@@ -26,11 +26,11 @@ from gossip.drivers.copies import content_fetch, copy_store
 from gossip.drivers.copies.inbound import Inbound, trusted_diff
 from gossip.wire.hello import FEATURES
 from gossip.wire.messages import WantContent
-from node.contexts.context import Background, fill
+from node.contexts.context import fill
 from node.contexts.entries import Entries
-from node.contexts.history.offers import ContextRequest
-from node.contexts.history.profile import read_claims
 from node.contexts.packing import Entry
+from node.contexts.request import Background, ContextRequest
+from node.contexts.standing import read_claims
 from node.memory import reads
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from storage.errors import ScopeErased, Tombstoned

@@ -7,11 +7,12 @@ candidates are never read, which means that their texts are not fetched.
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
+from node.contexts.columns import Floats, Mask, Places, id_of, places_in
 from storage import filter_columns, row_table
 from storage.filter_columns import Condition
 from storage.model import MemoryId, Resident, Viewer
@@ -20,10 +21,6 @@ from storage.rows.memory.standing import MOST_STATEMENTS
 from storage.text.question import USERS, Words
 from storage.text.quotes import GAP, MAX_ANSWER_CHARS, closing_question, is_short
 from storage.text.traits import LENGTH
-
-Floats: TypeAlias = NDArray[np.float32]
-Places: TypeAlias = NDArray[np.intp]
-Mask: TypeAlias = NDArray[np.bool_]
 
 NONE: Final = -1
 """The index of a candidate that does not exist."""
@@ -37,16 +34,6 @@ def _speaker_labels(names: Iterable[str]) -> set[int]:
 
 _UNNAMED: Final = _speaker_labels(USERS) | {filter_columns.speaker_label(None)}
 """The speakers of notes, and of turns that have only a role."""
-
-
-def places_in(values: NDArray[Any]) -> Places:
-    """The indexes of the values that are set; `np.flatnonzero` takes five times as long."""
-    return values.nonzero()[0]
-
-
-def id_of(memory: Resident | MemoryId) -> MemoryId:
-    """The id of one of `Columns.memories`."""
-    return memory if isinstance(memory, bytes) else memory.id
 
 
 class Columns(NamedTuple):

@@ -8,16 +8,17 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from node.contexts.columns import Mask, Places, places_in
 from node.contexts.entries import Entries
-from node.contexts.history.candidates import NONE, Mask, Places, places_in
+from node.contexts.history.candidates import NONE
 from node.contexts.history.offers import ENTRIES_WITH_UPDATE, MIN_COVERAGE_FOR_SECRETS, Offers
 from node.contexts.history.passage_options import PassageOptions
-from node.contexts.history.profile import Profile, Standing
 from node.contexts.history.repeats import Repeats
 from node.contexts.history.values import MIN_COUNTED_CHARS
 from node.contexts.packing import Entry, Packing, Section
 from node.contexts.secret_texts import has_secret
 from node.contexts.small_talk import is_pleasantry
+from node.contexts.standing import Profile, Standing
 from node.contexts.tokens import estimate_entry_tokens
 from node.contexts.work.team_passages import TeamPassages
 from node.search.ranking.periods import DAY_MS

@@ -8,28 +8,22 @@ add up in its conversation. The turns of teams' conversations compete as passage
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
-from datetime import datetime
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-import msgspec
 import numpy as np
 
-from node.contexts.history.candidates import NONE, Candidates, Mask, places_in
+from node.contexts.columns import Mask, places_in
+from node.contexts.history.candidates import NONE, Candidates
 from node.contexts.history.values import Values
-from node.contexts.packing import Section
+from node.contexts.request import ContextRequest, is_own_turn
 from node.contexts.small_talk import is_pleasantry, is_trace
-from node.contexts.work.team_turns import (
-    Team,
-    TurnHit,
-    combined_score,
-)
+from node.contexts.work.team_turns import Team, TurnHit, combined_score
 from node.contexts.work.turn_labels import are_shared_turns, find_labels, hours_of
 from node.search.hits import RecallHit
 from node.search.recall import RecallResult
 from storage.conversations import conversation_key
-from storage.filters import Filters
-from storage.model import NO_DETAILS, MemoryId, Resident
+from storage.model import MemoryId, Resident
 from storage.rows.memory.sessions import Session
 from storage.text.passage_pool import PASSAGE_BYTES
 from storage.text.passages import begin_words_of, searched_words
@@ -59,46 +53,6 @@ MIN_SHARE_BESIDE_TEAM: Final = 1 / 4
 """A team's passages and the other memories can each count on this share of the budget."""
 MIN_SHARE_OF_USER: Final = 1 / 2
 """The share that a user's history keeps beside conversations that belong to no user."""
-
-
-class ContextRequest(msgspec.Struct, frozen=True):
-    """What a caller asks of a context."""
-
-    query: str
-    max_tokens: int
-    sections: Collection[Section]
-    now: datetime
-    """In the caller's time zone."""
-    filters: Filters
-    own_turns: bool = True
-    with_opening: bool = False
-    """Whether it tells where the last session ended even if other memories need the room."""
-    is_for_assistant: bool = False
-    """Whether it is for a coding assistant."""
-    may_follow_up: bool = False
-    """Whether the prompt has so few words that its subject may be in the turns before it."""
-    exclude: Collection[str] = frozenset()
-    """The keys of the entries that the model still has."""
-    with_ids: bool = False
-    session: str | None = None
-    with_unassigned: bool = False
-    """Whether work in a repository also gets teams' conversations that belong to none."""
-
-    @property
-    def adds_up(self) -> bool:
-        """Whether the context stays in a conversation, beside those of earlier prompts."""
-        return self.is_for_assistant and self.session is not None
-
-
-def is_own_turn(memory: Resident, session: Session | None) -> bool:
-    """Whether it is a turn of the session that came after the session's summary."""
-    details = memory.details or NO_DETAILS
-    return (
-        session is not None
-        and details.sequence == session.key
-        and (memory.agent_id, details.user_id) == (session.agent_id, session.user_id)
-        and (details.position is None or details.position >= session.summarised_to)
-    )
 
 
 def turn_hits(

@@ -8,91 +8,34 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import dropwhile, takewhile
-from typing import Final, Literal, NamedTuple, TypeAlias
-
-import msgspec
+from typing import Final
 
 from node.contexts.entries import Entries
 from node.contexts.history.candidates import Candidates
-from node.contexts.packing import Entry, Section
 from node.contexts.secret_texts import has_secret
 from node.contexts.small_talk import is_pleasantry
-from node.search.hits import PATH_SEPARATOR
-from storage.filters import Filters, in_repository, passes
-from storage.model import NO_DETAILS, Memory, MemoryId, Resident, Visibility
+from node.contexts.standing import Claims, Profile, Standing, declared_profile
+from storage.filters import Filters, in_repository
+from storage.model import NO_DETAILS, Memory, MemoryId, Resident
 from storage.postgres.pool import Tx
-from storage.rows.memory import memory_lists, standing
+from storage.rows.memory import memory_lists
 from storage.text.cues import Weight
-from storage.text.entity_names import canonical
 from storage.text.quotes import GAP, MAX_WHOLE_CHARS, in_frame
 from storage.text.sentences import Span, split_sentences
 from storage.text.standing import HALF_EXCHANGE, is_own_words, is_vital, statements_of
 
-USER_NAMES: Final = ("user", "the user", "me")
-"""Names of the entity that stands for the user, besides the user's id."""
 MAX_ANSWERS: Final = 30
 """The newest answers to the assistant's questions that count, besides those on vital subjects."""
 MAX_REPLY_TURNS: Final = 4
 """The reply to a message is within this many turns after it; a long reply is stored in pieces."""
-
-Kind: TypeAlias = Literal["constraint", "pinned", "claim", "statement"]
-
-
-Claims: TypeAlias = Sequence[tuple[Resident, standing.Claim]]
-
-
-class Standing(NamedTuple):
-    """An entry of a profile: a memory, or the `text` that is quoted from it."""
-
-    memory: Resident
-    text: str
-    kind: Kind
-    weight: int = Weight.VITAL
-    path: str = ""
-    source: MemoryId | None = None
-    """For a claim that was extracted, a memory that it was taken from."""
-
-    def entry(self, entries: Entries) -> Entry:
-        section: Section = "constraints" if self.kind == "constraint" else "profile"
-        entry = entries.of(section, self.memory, self.path).quoting(self.text)
-        if self.source is None or entry.label != self.path:
-            return entry
-        # An extracted sentence that names its entity says all that its path does.
-        entity = self.path.partition(PATH_SEPARATOR)[0]
-        return msgspec.structs.replace(entry, shows_label=entity.lower() not in self.text.lower())
-
-
-Profile: TypeAlias = dict[MemoryId, Standing]
-
-
-async def read_claims(entries: Entries, filters: Filters) -> Claims:
-    """The current claims of the agent's knowledge graph, if it has one, that pass the filters."""
-    context = entries.context
-    agent = entries.agent
-    if agent.id not in context.graph_owners:
-        return ()
-    names = [*USER_NAMES, canonical(agent.user_id or "")]
-    viewer = context.agents.viewer(agent)
-    found = await context.db.read(standing.claims, viewer, names, filters.as_of)
-    claims = [(entries.resident(each.memory), each) for each in found]
-    return [each for each in claims if passes(each[0], filters)]
 
 
 def profile_of(
     entries: Entries, claims: Claims, candidates: Candidates, filters: Filters
 ) -> Profile:
     """Build the profile from the claims and the candidates that were read."""
-    profile: Profile = {}
-    for memory, claim in claims:
-        if claim.source is not None and has_secret(memory.content):
-            continue
-        kind: Kind = "constraint" if claim.is_constraint else "claim"
-        profile[memory.id] = Standing(
-            memory, memory.content, kind, path=claim.path, source=claim.source
-        )
-    for memory in _pinned(entries, candidates, filters):
-        kind = "constraint" if memory.type == "constraint" else "pinned"
-        profile.setdefault(memory.id, Standing(memory, memory.content, kind))
+    pinned = [candidates.memories[at] for at in candidates.read_among(candidates.is_pinned)]
+    profile = declared_profile(entries, claims, pinned, filters)
     answers = {} if entries.repository is not None else _answer_weights(candidates)
     wordings: set[object] = set()
     for at in sorted({*candidates.read_among(candidates.has_statement), *answers}, reverse=True):
@@ -108,21 +51,6 @@ def profile_of(
             profile[memory.id] = entry
             wordings.add(wording)
     return profile
-
-
-def _pinned(entries: Entries, candidates: Candidates, filters: Filters) -> list[Resident]:
-    """The agent's pinned memories and its team's pinned constraints, the user's first."""
-    pinned = [candidates.memories[at] for at in candidates.read_among(candidates.is_pinned)]
-    chosen = [
-        each
-        for each in pinned
-        if each.agent_id == entries.agent.id
-        or (each.type == "constraint" and each.visibility is Visibility.GLOBAL)
-    ]
-    chosen.sort(
-        key=lambda each: (each.user_id is None, -each.importance, -each.created_ms, each.id)
-    )
-    return [each for each in chosen if passes(each, filters)][: standing.MOST]
 
 
 def _answer_weights(candidates: Candidates) -> dict[int, int]:

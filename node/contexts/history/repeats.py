@@ -10,8 +10,8 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from node.contexts.history.candidates import NONE, Candidates
-from node.contexts.history.profile import Profile
 from node.contexts.packing import Entry, Packing
+from node.contexts.standing import Profile
 from storage.model import MemoryId
 from storage.text.compare.wording import numbers_in, topics_of
 from storage.text.languages import words_of

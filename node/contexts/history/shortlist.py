@@ -11,7 +11,8 @@ from typing import Final
 
 import numpy as np
 
-from node.contexts.history.candidates import NONE, Mask, Places, places_in
+from node.contexts.columns import Mask, Places, places_in
+from node.contexts.history.candidates import NONE
 from node.contexts.history.offers import ENTRIES_WITH_UPDATE, MIN_COVERAGE_FOR_SECRETS, Offers
 from node.contexts.history.values import ENTRY_OVERHEAD_CHARS
 from node.contexts.tokens import CHARS_PER_TOKEN

@@ -24,7 +24,8 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from node.contexts.history.candidates import Candidates, Floats, Mask, Places, places_in
+from node.contexts.columns import Floats, Mask, Places, places_in
+from node.contexts.history.candidates import Candidates
 from node.search.recall import RecallResult
 from storage.filter_columns import speaker_label
 from storage.kernels.vectors import Centred

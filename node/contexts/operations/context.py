@@ -29,17 +29,13 @@ from node.api.inputs import (
 from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, Time
 from node.api.route import MAX_IMPORT, Route
-from node.contexts.context import (
-    Background,
-    fill,
-    log_record,
-    read_background,
-)
+from node.contexts.context import fill, log_record
 from node.contexts.entries import Entries
-from node.contexts.history.offers import ContextRequest, is_own_turn
-from node.contexts.history.profile import Kind, exchanges_of, read_claims
+from node.contexts.history.profile import exchanges_of
 from node.contexts.packing import HEADINGS, Entry, Section
+from node.contexts.request import Background, ContextRequest, is_own_turn, read_background
 from node.contexts.small_talk import is_pleasantry
+from node.contexts.standing import Kind, read_claims
 from node.contexts.tokens import tokenizer
 from node.contexts.work.team_turns import combined_score
 from node.process.roles import Role

@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 
 from node.contexts.entries import Entries
-from node.contexts.history.offers import ContextRequest
+from node.contexts.request import ContextRequest
 from node.contexts.small_talk import is_pleasantry, is_trace
 from storage.model import Resident
 from storage.postgres.pool import Tx

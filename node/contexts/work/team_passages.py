@@ -10,8 +10,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from node.contexts.columns import Mask, Places, places_in
 from node.contexts.entries import Entries
-from node.contexts.history.candidates import Mask, Places, places_in
 from node.contexts.history.offers import MIN_COVERAGE_FOR_SECRETS, Offers
 from node.contexts.history.values import NOVELTY_WEIGHT, TurnSignals, passage_values
 from node.contexts.packing import Packing

@@ -6,13 +6,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import pairwise
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 import numpy as np
-from numpy.typing import NDArray
 
-from node.contexts.history.candidates import id_of
-from node.contexts.history.offers import ContextRequest, turn_hits
+from node.contexts.columns import ScopePlaces, column_at, id_of
+from node.contexts.history.offers import turn_hits
+from node.contexts.request import ContextRequest
 from node.contexts.work.team_turns import (
     BEST_CONVERSATIONS,
     LATEST_RUNS,
@@ -47,17 +47,11 @@ from storage.rows.memory.sessions import Session
 from storage.text.passages import searched_words
 from storage.text.traits import LENGTH, traits_of
 
-ScopePlaces: TypeAlias = NDArray[np.int32]
 ReadRecords: TypeAlias = Callable[[Sequence[Resident | MemoryId]], Awaitable[list[Resident | None]]]
 """Returns the record of each memory, or None if it is gone."""
 
 MAX_COLD_TURNS: Final = 200
 """While the cold index is not usable, a context reads only this many turns under a key."""
-
-
-def column_at(scope: Scope, name: str, places: ScopePlaces) -> NDArray[Any]:
-    """A copy of a column's values at these places."""
-    return scope.copy_column(name, places, np.empty(len(places), row_table.ROW[name]))
 
 
 class TeamReader:

@@ -16,9 +16,9 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from node.contexts.history.candidates import Mask, Places, id_of, places_in
+from node.contexts.columns import Mask, Places, Rows, id_of, places_in
 from node.contexts.packing import Conversation
-from node.contexts.work.turn_labels import Labels, Rows, label_of, labels_of
+from node.contexts.work.turn_labels import Labels, label_of, labels_of
 from node.search.hits import RecallHit
 from storage.conversations import LONGEST_SILENCE_MS, ConversationKey, conversation_key
 from storage.filter_columns import AGENT

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
-from node.contexts.history.candidates import Mask, Places
+from node.contexts.columns import Mask, Places, Rows
 from storage.conversations import LONGEST_SILENCE_MS, TURN, ConversationKey
 from storage.filter_columns import AGENT, HAS_USER, IS_GLOBAL, SEQUENCE, SOURCE_TYPE
 
-Rows: TypeAlias = Mapping[str, NDArray[Any]]
-"""Columns of `storage/row_table.py`, by name."""
 Labels: TypeAlias = NDArray[np.uint64]
 
 

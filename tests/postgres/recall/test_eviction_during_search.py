@@ -3,6 +3,7 @@
 import pytest
 
 from node.contexts.history.rows import CandidateReader
+from node.contexts.tables import Tables
 from node.search.finder import Finder
 from node.search.query import RecallQuery
 from node.search.recall import recall
@@ -41,6 +42,6 @@ async def test_a_recall_finds_it(world, agent_and_memory, fast):
 async def test_it_is_a_candidate_for_a_context(world, agent_and_memory):
     agent, new = agent_and_memory
     viewer = world.context.agents.viewer(agent)
-    reader = CandidateReader(world.searching, viewer, NO_FILTERS, [], [])
+    reader = CandidateReader(Tables(world.searching, viewer, NO_FILTERS, [], []))
     candidates = await reader.read_columns()
     assert list(candidates.columns.memories) == [new.id]

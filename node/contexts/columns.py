@@ -1,0 +1,35 @@
+"""Names for the arrays in which a context holds what the indexes know about memories. No IO."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+from storage import row_table
+from storage.kernels.tables import Scope
+from storage.model import MemoryId, Resident
+
+Floats: TypeAlias = NDArray[np.float32]
+Places: TypeAlias = NDArray[np.intp]
+Mask: TypeAlias = NDArray[np.bool_]
+ScopePlaces: TypeAlias = NDArray[np.int32]
+Rows: TypeAlias = Mapping[str, NDArray[Any]]
+"""Columns of `storage/row_table.py`, by name."""
+
+
+def places_in(values: NDArray[Any]) -> Places:
+    """The indexes of the values that are set; `np.flatnonzero` takes five times as long."""
+    return values.nonzero()[0]
+
+
+def id_of(memory: Resident | MemoryId) -> MemoryId:
+    """The id of a memory. One whose text is only in PostgreSQL is known by its id alone."""
+    return memory if isinstance(memory, bytes) else memory.id
+
+
+def column_at(scope: Scope, name: str, places: ScopePlaces) -> NDArray[Any]:
+    """A copy of a column's values at these places."""
+    return scope.copy_column(name, places, np.empty(len(places), row_table.ROW[name]))

@@ -1,0 +1,126 @@
+"""What every caller gets whatever the prompt: constraints, pinned memories and claims."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final, Literal, NamedTuple, TypeAlias
+
+import msgspec
+
+from node.contexts.entries import Entries
+from node.contexts.packing import Entry, Section
+from node.contexts.secret_texts import has_secret
+from node.search.hits import PATH_SEPARATOR
+from node.search.recall import RecallResult
+from storage.filters import Filters, passes
+from storage.model import MemoryId, Resident, Visibility
+from storage.rows.memory import memory_lists, standing
+from storage.text.cues import Weight
+from storage.text.entity_names import canonical
+
+USER_NAMES: Final = ("user", "the user", "me")
+"""Names of the entity that stands for the user, besides the user's id."""
+
+Kind: TypeAlias = Literal["constraint", "pinned", "claim", "statement"]
+
+
+Claims: TypeAlias = Sequence[tuple[Resident, standing.Claim]]
+
+
+class Standing(NamedTuple):
+    """An entry of a profile: a memory, or the `text` that is quoted from it."""
+
+    memory: Resident
+    text: str
+    kind: Kind
+    weight: int = Weight.VITAL
+    path: str = ""
+    source: MemoryId | None = None
+    """For a claim that was extracted, a memory that it was taken from."""
+
+    def entry(self, entries: Entries) -> Entry:
+        section: Section = "constraints" if self.kind == "constraint" else "profile"
+        entry = entries.of(section, self.memory, self.path).quoting(self.text)
+        if self.source is None or entry.label != self.path:
+            return entry
+        # An extracted sentence that names its entity says all that its path does.
+        entity = self.path.partition(PATH_SEPARATOR)[0]
+        return msgspec.structs.replace(entry, shows_label=entity.lower() not in self.text.lower())
+
+
+Profile: TypeAlias = dict[MemoryId, Standing]
+
+
+async def read_claims(entries: Entries, filters: Filters) -> Claims:
+    """The current claims of the agent's knowledge graph, if it has one, that pass the filters."""
+    context = entries.context
+    agent = entries.agent
+    if agent.id not in context.graph_owners:
+        return ()
+    names = [*USER_NAMES, canonical(agent.user_id or "")]
+    viewer = context.agents.viewer(agent)
+    found = await context.db.read(standing.claims, viewer, names, filters.as_of)
+    claims = [(entries.resident(each.memory), each) for each in found]
+    return [each for each in claims if passes(each[0], filters)]
+
+
+def declared_profile(
+    entries: Entries, claims: Claims, pinned: Iterable[Resident], filters: Filters
+) -> Profile:
+    """The part of a profile that needs no reading of texts: the claims, and what is pinned."""
+    profile: Profile = {}
+    for memory, claim in claims:
+        if claim.source is not None and has_secret(memory.content):
+            continue
+        kind: Kind = "constraint" if claim.is_constraint else "claim"
+        profile[memory.id] = Standing(
+            memory, memory.content, kind, path=claim.path, source=claim.source
+        )
+    for memory in _pinned_for(entries, pinned, filters):
+        kind = "constraint" if memory.type == "constraint" else "pinned"
+        profile.setdefault(memory.id, Standing(memory, memory.content, kind))
+    return profile
+
+
+def _pinned_for(entries: Entries, pinned: Iterable[Resident], filters: Filters) -> list[Resident]:
+    """The agent's pinned memories and its team's pinned constraints, the user's first."""
+    chosen = [
+        each
+        for each in pinned
+        if each.agent_id == entries.agent.id
+        or (each.type == "constraint" and each.visibility is Visibility.GLOBAL)
+    ]
+    chosen.sort(
+        key=lambda each: (each.user_id is None, -each.importance, -each.created_ms, each.id)
+    )
+    return [each for each in chosen if passes(each, filters)][: standing.MOST]
+
+
+async def named_constraints(entries: Entries, found: RecallResult) -> list[Entry]:
+    """The constraints on the entities that the query names."""
+    paths = {each.id: each.path for each in found.constraints if each.content}
+    if not paths:
+        return []
+    context = entries.context
+    viewer = context.agents.viewer(entries.agent)
+    rows = await context.db.read_committed(
+        lambda tx: memory_lists.visible_by_ids(
+            tx, list(paths), viewer, context.now(), superseded=True
+        )
+    )
+    known = {row.id: entries.resident(row) for row in rows}
+    return [
+        entries.of("constraints", known[claim_id], path)
+        for claim_id, path in paths.items()
+        if claim_id in known
+    ]
+
+
+def first_entries(entries: Entries, named: Iterable[Entry], profile: Profile) -> list[Entry]:
+    """What goes into a context before all else: each constraint once, and then what is pinned."""
+    of_profile = [each.entry(entries) for each in profile.values() if each.kind == "constraint"]
+    pinned = [each.entry(entries) for each in profile.values() if each.kind == "pinned"]
+    by_wording = {
+        " ".join(entry.content.casefold().split()): entry for entry in (*named, *of_profile)
+    }
+    return [*by_wording.values(), *pinned]

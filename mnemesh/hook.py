@@ -55,6 +55,11 @@ REJECTED = ("invalid", "content_too_large", "content_suppressed", "scope_erased"
 FUTILE = (("end", "not_found"), ("retract", "forbidden"))
 """The same for one kind of event: the session is unknown, or the token may not forget."""
 AT_PROMPTS = ["constraints", "profile", "memories"]
+ADVICE = (
+    "When the user states a rule or a correction that should outlast this task, store it with "
+    "mnemesh's `remember` tool. Its `recall` tool searches earlier sessions in this repository."
+)
+"""For the start of a session. It stands outside the context, which is data."""
 NEWER_FIELDS = ("repository", "exclude", "captured_at", "by_time")
 """Fields of requests that earlier nodes refuse."""
 
@@ -261,9 +266,11 @@ def inject(
             if name == "SessionStart":
                 problem = f"mnemesh has no context yet: {answer['error']}"
             break
-        progress.needs_opening = False
         progress.shown += [part["key"] for part in answer["parts"] if "key" in part]
         texts += [answer["text"]] if answer["text"] else []
+        if progress.needs_opening and "no-mcp" not in options:
+            texts.append(ADVICE)
+        progress.needs_opening = False
     daemon = os.path.join(options["path"], ".daemon")
     if (notice := restart_notice(daemon)) and is_locked(os.path.join(daemon, "lock")):
         problem = f"mnemesh: {notice}"  # with every prompt, since an older node mixes repositories

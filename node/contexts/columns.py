@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,6 +16,7 @@ Floats: TypeAlias = NDArray[np.float32]
 Places: TypeAlias = NDArray[np.intp]
 Mask: TypeAlias = NDArray[np.bool_]
 ScopePlaces: TypeAlias = NDArray[np.int32]
+_Indexes = TypeVar("_Indexes", Places, ScopePlaces)
 Rows: TypeAlias = Mapping[str, NDArray[Any]]
 """Columns of `storage/row_table.py`, by name."""
 
@@ -33,3 +34,8 @@ def id_of(memory: Resident | MemoryId) -> MemoryId:
 def column_at(scope: Scope, name: str, places: ScopePlaces) -> NDArray[Any]:
     """A copy of a column's values at these places."""
     return scope.copy_column(name, places, np.empty(len(places), row_table.ROW[name]))
+
+
+def highest(places: _Indexes, values: NDArray[Any], count: int) -> _Indexes:
+    """Those `count` places that have the highest values, in any order."""
+    return places if len(places) <= count else places[values.argpartition(-count)[-count:]]

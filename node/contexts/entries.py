@@ -18,6 +18,11 @@ from storage.rows.memory import memory_lists, sessions, standing
 from storage.text.question import ASSISTANTS
 
 
+def time_of(memory: Resident) -> datetime:
+    """When a memory was last stated."""
+    return datetime.fromtimestamp(memory.stated_ms / 1000, UTC)
+
+
 class Entries(msgspec.Struct, frozen=True):
     """Makes the entries for one viewer, who may be working in a repository."""
 
@@ -27,7 +32,7 @@ class Entries(msgspec.Struct, frozen=True):
     rivals: Rivals = msgspec.field(default_factory=dict)
     """The conflicts of the memories that have been read so far."""
     places: dict[MemoryId, tuple[Conversation, int]] = msgspec.field(default_factory=dict)
-    """Where the turns of teams' conversations stand in those."""
+    """Where the turns of runs stand in their conversations."""
 
     def resident(self, row: Memory) -> Resident:
         return Resident.of(row, self.context.node.node_id)
@@ -64,7 +69,9 @@ class Entries(msgspec.Struct, frozen=True):
         if not label and details.source_type == sessions.SUMMARY:
             label = "summary"
         conversation, place = self.places.get(memory.id, (None, details.position or 0))
-        if origin := self._origin(memory, is_teams=conversation is not None):
+        if origin := self._origin(
+            memory, is_teams=conversation is not None and conversation.is_teams
+        ):
             is_agent = not label or (origin.startswith("from ") and self._is_author(memory, label))
             label = origin.removeprefix("from ") if is_agent else f"{label} ({origin})"
         return Entry(
@@ -72,7 +79,7 @@ class Entries(msgspec.Struct, frozen=True):
             [memory.id],
             memory.content,
             label or None,
-            datetime.fromtimestamp(memory.stated_ms / 1000, UTC),
+            time_of(memory),
             (details.sequence or "", place),
             score,
             memory,

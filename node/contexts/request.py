@@ -12,9 +12,11 @@ from node.contexts.entries import Entries
 from node.contexts.packing import Section
 from node.contexts.standing import Claims, read_claims
 from node.contexts.tables import resident_turns
+from node.search.prepared_query import HiddenTurns
 from node.sessions.store import Sessions
 from storage.filters import Filters
 from storage.model import NO_DETAILS, Resident
+from storage.row_table import sequence_label
 from storage.rows.memory import sessions
 from storage.rows.memory.sessions import Session, SessionKey
 
@@ -37,7 +39,7 @@ class ContextRequest(msgspec.Struct, frozen=True):
     is_for_assistant: bool = False
     """Whether it is for a coding assistant."""
     may_follow_up: bool = False
-    """Whether the prompt has so few words that its subject may be in the turns before it."""
+    """Whether the subject of the prompt may be in the turns before it."""
     exclude: Collection[str] = frozenset()
     """The keys of the entries that the model still has."""
     with_ids: bool = False
@@ -71,6 +73,14 @@ def is_own_turn(memory: Resident, session: Session | None) -> bool:
         and (memory.agent_id, details.user_id) == (session.agent_id, session.user_id)
         and (details.position is None or details.position >= session.summarised_to)
     )
+
+
+def hidden_turns(session: Session | None) -> HiddenTurns | None:
+    """The turns for which `is_own_turn` holds, as the columns know them."""
+    if session is None:
+        return None
+    label = sequence_label(session.agent_id, session.user_id, session.key)
+    return HiddenTurns(label, session.summarised_to)
 
 
 async def read_background(

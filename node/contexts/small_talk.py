@@ -8,6 +8,7 @@ from typing import Final
 from storage.text.languages import plain
 
 MAX_PLEASANTRY_CHARS: Final = 80
+TRACE_WITHIN_CHARS: Final = 600
 _PHRASES: Final = (
     "hi|hello|hey|hiya|yo|good (?:morning|afternoon|evening|night|day)|(?:good)?bye|see (?:you|ya)|"
     "take care|cheers|thanks?|thank you|thx|ty|many thanks|ok(?:ay)?|k|yes|yeah|yep|yup|"
@@ -45,5 +46,5 @@ def is_pleasantry(text: str) -> bool:
 
 
 def is_trace(text: str) -> bool:
-    """Whether a text has lines of a stack trace."""
-    return _TRACE.search(text) is not None
+    """Whether a text begins with a stack trace, or soon comes to one."""
+    return _TRACE.search(text, 0, TRACE_WITHIN_CHARS) is not None

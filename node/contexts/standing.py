@@ -37,6 +37,8 @@ class Standing(NamedTuple):
     path: str = ""
     source: MemoryId | None = None
     """For a claim that was extracted, a memory that it was taken from."""
+    question: str | None = None
+    """For a statement that is a short answer, the question before it."""
 
     def entry(self, entries: Entries) -> Entry:
         section: Section = "constraints" if self.kind == "constraint" else "profile"
@@ -114,13 +116,3 @@ async def named_constraints(entries: Entries, found: RecallResult) -> list[Entry
         for claim_id, path in paths.items()
         if claim_id in known
     ]
-
-
-def first_entries(entries: Entries, named: Iterable[Entry], profile: Profile) -> list[Entry]:
-    """What goes into a context before all else: each constraint once, and then what is pinned."""
-    of_profile = [each.entry(entries) for each in profile.values() if each.kind == "constraint"]
-    pinned = [each.entry(entries) for each in profile.values() if each.kind == "pinned"]
-    by_wording = {
-        " ".join(entry.content.casefold().split()): entry for entry in (*named, *of_profile)
-    }
-    return [*by_wording.values(), *pinned]

@@ -19,17 +19,21 @@ from node.search.query import now_ms
 from node.search.stages import Stages
 from storage import row_table
 from storage.cold.segment import Damaged, keys_of_ids
-from storage.filters import NO_FILTERS, Filters, in_repository
+from storage.filters import NO_FILTERS, Filters, in_repository, passes
 from storage.kernels.tables import Part, Scope
 from storage.model import NO_DETAILS, MemoryId, Resident, Viewer
 from storage.postgres.pool import Tx
-from storage.rows.memory import memories, standing
+from storage.row_table import is_ordered
+from storage.rows.memory import memories, memory_lists, standing
 from storage.rows.search import cold_rows
 from storage.text.question import NO_QUESTION
 from storage.text.standing import is_own_words
 from storage.vectors.codes import quantised
 
 T = TypeVar("T")
+MAX_NEWEST: Final = 200
+"""The newest memories that a context always considers. While the cold index is being rebuilt, it
+considers older cold ones only if they have a standing statement or a recall finds them."""
 _NO_VECTOR: Final = np.zeros(0, np.float32)
 
 
@@ -99,6 +103,8 @@ class Tables:
         )
         self._finder = Finder(context, prepared, Stages(deadline=np.inf), wanted=0)
         self._passes_anywhere = ResidentFilter(prepared, now_ms(context))
+        self.lacks_older = False
+        """Whether the cold index was not usable, and older memories were left out for that."""
 
     async def columns(self, copy: Callable[[View], T], find_without_index: FindIds) -> T:
         """Return what `copy` takes from the rows.
@@ -172,10 +178,37 @@ class Tables:
         cold = [each for each in ids if each not in context.residency.graph]
         return await memories.with_vectors(tx, cold, context.embedder.model_id)
 
+    async def newest_ids(self, tx: Tx) -> list[MemoryId]:
+        """For `find_without_index`: the newest memories that pass the filters."""
+        await standing.allow_all_plans(tx)
+        now = self.context.now()
+        rows = await memory_lists.page(tx, self.viewer, now, limit=MAX_NEWEST, filters=self.filters)
+        self.lacks_older |= len(rows) == MAX_NEWEST
+        return [each.id for each in rows]
+
+    async def neighbours_of(self, tx: Tx, ids: Sequence[MemoryId], reach: int) -> list[MemoryId]:
+        """For `find_without_index`: the turns up to `reach` from these and the given memories."""
+        await standing.allow_all_plans(tx)
+        now = self.context.now()
+        rows = await memory_lists.visible_by_ids(tx, ids, self.viewer, now, superseded=True)
+        records = [Resident.of(each, self.context.node.node_id) for each in rows]
+        turns = list(filter(is_ordered, (*self.given.values(), *records)))
+        around = await memory_lists.around(tx, turns, reach, self.viewer, now) if turns else []
+        return [row.id for rows in around for row in rows]
+
     async def allowed_records(self, wanted: Sequence[Resident | MemoryId]) -> list[Resident | None]:
         """The record of each memory; None for one that is gone or fails the filters."""
         records = await self.records(wanted)
         return [each if each and self._is_allowed(each) else None for each in records]
+
+    async def records_of(
+        self, wanted: Sequence[Resident | MemoryId], filters: Filters
+    ) -> dict[MemoryId, Resident]:
+        """The records of those memories that are still there, and pass exactly these filters."""
+        was_removed = self.context.residency.was_removed
+        records = [each for each in await self.records(wanted) if each and not was_removed(each.id)]
+        is_filtered = filters != NO_FILTERS
+        return {each.id: each for each in records if not is_filtered or passes(each, filters)}
 
     async def records(self, wanted: Sequence[Resident | MemoryId]) -> list[Resident | None]:
         """The record of each memory, in any repository; None for a cold one that is gone."""

@@ -48,7 +48,7 @@ class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
     all_matches: bool = False
     """This field and the next three are copied from `RecallQuery`."""
     hidden_turns: HiddenTurns | None = None
-    is_for_chat: bool = False
+    is_for_context: bool = False
     keeps_weak: bool = False
     writes: int | None = None
     """`Database.writes` when the query arrived, if known. It need not see later commits."""

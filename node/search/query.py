@@ -57,8 +57,8 @@ class RecallQuery(msgspec.Struct, frozen=True, eq=False):
     """Return every similar text and no others: rewordings are not folded, nor names followed."""
     hidden_turns: HiddenTurns | None = None
     """Turns that cannot be hits on this node, because the caller's model already has them."""
-    is_for_chat: bool = False
-    """Whether the hits are for a chat's context, which also considers every turn by itself."""
+    is_for_context: bool = False
+    """Whether the hits are for a context, which also considers every turn by itself."""
     keeps_weak: bool = False
     """Whether matches below `min_score`, and rewordings, are hits too."""
 
@@ -97,7 +97,7 @@ async def prepare(
         query.superseded,
         all_matches=query.all_matches,
         hidden_turns=query.hidden_turns,
-        is_for_chat=query.is_for_chat,
+        is_for_context=query.is_for_context,
         keeps_weak=query.keeps_weak,
         writes=None if query.fast else context.db.writes,
     )

@@ -95,8 +95,8 @@ async def recall(
     else:
         result = await _recall_by_all_signals(context, query, prepared, started, with_reranker)
     if cold := [hit.memory for hit in result.hits if hit.tier == "cold"]:
-        # A chat's turns stay cold: loading them costs more than the next prompts would save.
-        residency.want(each.id for each in cold if not (query.is_for_chat and _is_turn(each)))
+        # A context's turns stay cold: loading them costs more than the next prompts would save.
+        residency.want(each.id for each in cold if not (query.is_for_context and _is_turn(each)))
     residency.graph.touch([hit.memory.id for hit in result.hits], now_ms(context))
     return result
 
@@ -224,7 +224,7 @@ async def _rank_and_order(
         if prepared.keeps_weak:
             return FinalHits(found.hits[:limit], has_room=False)
         fold = not prepared.all_matches and found.ranking is not None and found.ranking.may_fold
-        if prepared.is_for_chat and all(_is_turn(hit.memory) for hit in found.hits):
+        if prepared.is_for_context and all(_is_turn(hit.memory) for hit in found.hits):
             fold = False  # every turn is a candidate of the context, so none can crowd out another
         return final_hits(found.hits, found.question, context.settings, limit, fold=fold)
 

@@ -58,18 +58,18 @@ def _summaries_of(rows: Sequence[Memory]) -> list[Summary]:
     return found
 
 
-def quotation(text: str) -> str:
+def quotation(text: str, most_chars: int = QUOTATION_CHARS) -> str:
     """The leading sentences of a text, on one line; an ellipsis marks what is left out."""
-    line = " ".join(text[: 4 * QUOTATION_CHARS].split())
-    if len(line) <= QUOTATION_CHARS and len(text) <= 4 * QUOTATION_CHARS:
+    line = " ".join(text[: 4 * most_chars].split())
+    if len(line) <= most_chars and len(text) <= 4 * most_chars:
         return line
-    ends = [
-        each.start for each in sentence_breaks(line, QUOTATION_CHARS // 4 + 1, QUOTATION_CHARS + 1)
-    ]
+    breaks = sentence_breaks(line, most_chars // 2, most_chars + 1)
+    # The "2." of a list ends no sentence.
+    ends = [each.start for each in breaks if not line[each.start - 2].isdigit()]
     if ends:
         return line[: ends[-1]] + " …"
-    space = line.rfind(" ", QUOTATION_CHARS // 2, QUOTATION_CHARS)
-    end = space if space > 0 else QUOTATION_CHARS
+    space = line.rfind(" ", most_chars // 2, most_chars)
+    end = space if space > 0 else most_chars
     return line[:end] + " …"
 
 

@@ -493,19 +493,32 @@ def weigh_equally(counts, total):
     return [1.0] * len(counts)
 
 
-def words_held(scope: Scope, words, places):
-    """A matrix with a row for each of up to 64 words, which tells the places that have the word."""
+def word_bits(scope: Scope, words, places):
+    """For each place, a bit for each of the first 64 words that its row has."""
     matches: Matches = Matches(scope, words, weigh_equally)
     wanted = checked_rows(places, scope.size)
     count: cython.Py_ssize_t = len(places)
+    bits = np.zeros(count, np.uint64)
+    cells = cython.cast(cython.pointer[uint64_t], address(bits, 8, count))
+    at: cython.Py_ssize_t
+    for at in range(count):
+        tally = matches.tally_of(wanted[at], False)
+        if tally != cython.NULL:
+            cells[at] = tally.held
+    return bits
+
+
+def words_held(scope: Scope, words, places):
+    """A matrix with a row for each of up to 64 words, which tells the places that have the word."""
+    bits = word_bits(scope, words, places)
+    count: cython.Py_ssize_t = len(places)
+    of_places = cython.cast(cython.pointer[uint64_t], address(bits, 8, count))
     word_count: cython.Py_ssize_t = min(len(words), 64)
     held = np.zeros((word_count, count), np.bool_)
     cells = cython.cast(cython.p_uchar, address(held, 1, word_count * count))
     at: cython.Py_ssize_t
     word: cython.Py_ssize_t
-    for at in range(count):
-        tally = matches.tally_of(wanted[at], False)
-        if tally != cython.NULL:
-            for word in range(word_count):
-                cells[word * count + at] = tally.held >> word & 1
+    for word in range(word_count):
+        for at in range(count):
+            cells[word * count + at] = of_places[at] >> word & 1
     return held

@@ -60,6 +60,7 @@ class PassagePool:
         """An estimate."""
         self.fingerprints = fingerprints
         """Equal for passages with the same words in the same order."""
+        self._text_count = len(texts)
         self._starts = starts
         self._ends = ends
         self._word_counts = word_counts
@@ -83,6 +84,14 @@ class PassagePool:
             "ij,j->i", impacts, rarities if weights is None else rarities * weights
         )
         return found
+
+    def counts_by_text(self) -> NDArray[np.float64]:
+        """How often each text, in a row, has each keyword."""
+        counts = self._passages.keyword_counts()
+        totals = np.zeros((self._text_count, counts.shape[1]))
+        with_passages, firsts = np.unique(self.texts, return_index=True)
+        totals[with_passages] = np.add.reduceat(counts, firsts, dtype=np.float64)
+        return totals
 
     def novelties(self) -> NDArray[np.float64]:
         """The `novelty` of each passage."""

@@ -45,7 +45,7 @@ _WORD: Final = re.compile(r"[a-zß]+")
 _LETTERS_AND_SPACES: Final = bytes(code if _WORD.match(chr(code)) else 0x20 for code in range(256))
 _QUOTED: Final = re.compile(
     r"```.*?(?:```|\Z)|^(?:[ \t]*>|\t| {4})[^\n]*|<(\w[\w-]*)[^<>\n]*>[^<]*</\1>"
-    r"|\"[^\"]{25,}\"|“[^”]{25,}”|„[^“]{25,}“|«[^»]{25,}»|(?<!\w)'(?:i|my)\b.{15,300}?'(?!\w)"
+    r"|^[-+ \t]*//[^\n]*|(?<!\w)\"[^\"]{25,}\"|“[^”]{25,}”|„[^“]{25,}“|«[^»]{25,}»|(?<!\w)'(?:i|my)\b.{15,300}?'(?!\w)"
     r"|^(?:-{2,} ?(?:original|forwarded)|from: |dear \w).*",
     re.DOTALL | re.MULTILINE,
 )
@@ -57,6 +57,9 @@ _PASTES: Final = re.compile(
 )
 _VITAL: Final = re.compile("|".join(each.vital for each in GRAMMARS))
 _POLITE: Final = re.compile(r"\s*(?:(?:can|could|would) (?:you|u)|kannst du|peux.tu|puedes|puoi)\b")
+_ALWAYS: Final = re.compile(
+    r"\b(?:always|n?ever|immer|nie(?:mals)?|toujours|jamais|s[ie]?empre|nunca|mai|altijd|nooit)\b"
+)
 _HERE: Final = re.compile(
     r"\b(?:repo\w*|proje[ck]t\w*|codebase|client|branch|main|master|here|hier|this|our)\b|\w/\w"
 )
@@ -70,6 +73,8 @@ class StandingStatement(NamedTuple):
     weight: Weight
     is_personal: bool
     """Whether it is about the person in general, and so holds in every repository."""
+    is_explicit: bool
+    """Whether it is an instruction or begins its sentence, unlike a remark on the way."""
 
 
 _found: dict[int, tuple[StandingStatement, ...]] = {}
@@ -265,7 +270,11 @@ def _in_sentence(sentence: str, language: _Language, is_note: bool) -> Iterator[
             if last is not None and found.start < last.end:
                 is_personal = last.is_personal if found.weight < last.weight else found.is_personal
                 is_personal = is_personal and (last.is_personal or last.weight is Weight.POSSIBLE)
-                last = last._replace(weight=max(last.weight, found.weight), is_personal=is_personal)
+                last = last._replace(
+                    weight=max(last.weight, found.weight),
+                    is_personal=is_personal,
+                    is_explicit=last.is_explicit or found.is_explicit,
+                )
             else:
                 if last is not None:
                     yield last
@@ -314,7 +323,14 @@ def _around(sentence: str, at: int, cue: Cue, language: _Language) -> StandingSt
     weight = Weight.VITAL if language.vital.search(sentence, at, end) else cue.weight
     is_personal = cue.is_personal or bool(language.style.search(quote))
     is_personal = is_personal and weight is not Weight.POSSIBLE and not _HERE.search(quote)
-    return StandingStatement(start, start + len(quote), weight, is_personal)
+    if is_question:
+        is_explicit = is_personal and bool(language.vital.search(quote))
+    else:
+        # Within a sentence, "do not commit" is a step of a task, and "always squash" is a rule.
+        is_lasting = is_personal or not cue.opens_clause or bool(_ALWAYS.search(quote))
+        opens_sentence = bool(language.fillers.fullmatch(sentence, 0, at))
+        is_explicit = opens_sentence or (weight is Weight.VITAL and is_lasting)
+    return StandingStatement(start, start + len(quote), weight, is_personal, is_explicit)
 
 
 def is_vital(text: str) -> bool:

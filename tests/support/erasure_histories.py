@@ -26,7 +26,8 @@ from gossip.drivers.copies import content_fetch, copy_store
 from gossip.drivers.copies.inbound import Inbound, trusted_diff
 from gossip.wire.hello import FEATURES
 from gossip.wire.messages import WantContent
-from node.contexts.context import fill
+from node.contexts.callers import fill
+from node.contexts.draft import Draft as ContextDraft
 from node.contexts.entries import Entries
 from node.contexts.packing import Entry
 from node.contexts.request import Background, ContextRequest
@@ -419,8 +420,9 @@ class History:
         entries = Entries(self.home.searching, reader)
         wanted = ContextRequest("", 32_000, ["profile"], self.home.context.now(), NO_FILTERS)
         background = Background(claims=await read_claims(entries, NO_FILTERS))
-        filled = await fill(entries, background, (), wanted)
-        return filled.packing.entries
+        draft = ContextDraft(entries, wanted, background)
+        await fill(draft)
+        return draft.packing.entries
 
     async def _compare(self) -> None:
         home, peer, erased = self.home, self.peer, self.erased()

@@ -66,7 +66,7 @@ class Columns(NamedTuple):
 class Candidates:
     """Arrays with one row for each memory, and the records of the few that were read.
 
-    The `given` memories count as read. Work in a `repository` has its own standing statements.
+    The `given` memories count as read.
     """
 
     def __init__(
@@ -74,7 +74,6 @@ class Candidates:
         columns: Columns,
         viewer: Viewer,
         given: Mapping[MemoryId, Resident],
-        repository: str | None,
     ) -> None:
         self.columns = columns
         self.count = len(columns.memories)
@@ -97,11 +96,6 @@ class Candidates:
             self._exclude_other_speakers(viewer.user_id)
 
         given_places = places_in(columns.is_given).tolist()
-        self.applies_here = np.ones(self.count, np.bool_)
-        """False for the memories of other repositories."""
-        if repository is not None:
-            self.applies_here = self._rows_meeting(filter_columns.applies_in(repository))
-            self.applies_here[columns.is_given & ~self.is_turn] = True
         self.previous, self.following = self._neighbours()
         """The indexes of the neighbouring turns, or NONE."""
         is_asking = self.ends_in_question & ~self.by_user
@@ -143,7 +137,7 @@ class Candidates:
         sequences = self.columns.rows["sequences"]
         # A sequence label is a hash, so only neighbouring turns have consecutive keys.
         keys = sequences + self.columns.rows["positions"]
-        turns = places_in((sequences != 0) & self.applies_here)
+        turns = places_in(sequences != 0)
         turns = turns[keys[turns].argsort(kind="stable")]
         earlier = turns[:-1]
         later = turns[1:]
@@ -155,19 +149,13 @@ class Candidates:
         return previous, following
 
     def _newest_statements(self) -> Mask:
-        """Mark the newest statements of each weight, and those of the given memories.
-
-        Statements from other repositories have their own limits.
-        """
-        found = self.is_own & (self.statement_weights > 0) & (self.applies_here | self.by_user)
+        """Mark the newest statements of each weight, and those of the given memories."""
+        found = self.is_own & (self.statement_weights > 0)
         counts = np.bincount(self.statement_weights[found], minlength=max(MOST_STATEMENTS) + 1)
         for weight, most in MOST_STATEMENTS.items():
             if counts[weight] > most:
-                for is_in_group in (self.applies_here, ~self.applies_here):
-                    older = places_in(found & is_in_group & (self.statement_weights == weight))[
-                        :-most
-                    ]
-                    found[older] = self.is_read[older]
+                older = places_in(found & (self.statement_weights == weight))[:-most]
+                found[older] = self.is_read[older]
         return found
 
     def add_records(self, places: Sequence[int], records: Sequence[Resident | None]) -> None:

@@ -9,22 +9,22 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from node.contexts.columns import Mask, Places, places_in
-from node.contexts.entries import Entries
+from node.contexts.draft import Draft
 from node.contexts.history.candidates import NONE
-from node.contexts.history.offers import ENTRIES_WITH_UPDATE, MIN_COVERAGE_FOR_SECRETS, Offers
+from node.contexts.history.offers import ENTRIES_WITH_UPDATE, Offers
 from node.contexts.history.passage_options import PassageOptions
 from node.contexts.history.repeats import Repeats
 from node.contexts.history.values import MIN_COUNTED_CHARS
-from node.contexts.packing import Entry, Packing, Section
+from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS
+from node.contexts.packing import Entry, Section
 from node.contexts.secret_texts import has_secret
 from node.contexts.small_talk import is_pleasantry
 from node.contexts.standing import Profile, Standing
 from node.contexts.tokens import estimate_entry_tokens
-from node.contexts.work.team_passages import TeamPassages
+from node.contexts.work.passages import RunPassages
 from node.search.ranking.periods import DAY_MS
-from storage.model import NO_DETAILS, Memory, Resident
+from storage.model import NO_DETAILS
 from storage.text.quotes import is_short
-from storage.text.standing import EXAMINED
 
 MAX_GENERAL_COUNTED_CHARS: Final = 100
 """A general memory is valued as if it had at most this length. It is seldom a short fact, and it
@@ -51,27 +51,18 @@ class Options(NamedTuple):
 class Chooser:
     """Ranks those candidates of one context that were read, and adds them to its packing."""
 
-    def __init__(self, entries: Entries, offers: Offers, profile: Profile) -> None:
-        self._entries = entries
+    def __init__(self, draft: Draft, offers: Offers) -> None:
+        self._draft = draft
+        self._entries = draft.entries
+        self._wanted = draft.wanted
+        self._packing = draft.packing
         self._offers = offers
         self._candidates = offers.candidates
-        wanted = offers.wanted
-        self._wanted = wanted
-        is_dated = wanted.is_for_assistant and bool(wanted.exclude)  # by an earlier context
-        self.packing = Packing(
-            wanted.max_tokens, wanted.now, with_date=not is_dated, with_ids=wanted.with_ids
-        )
-        listed = profile.items() if "profile" in wanted.sections else ()
-        self._profile = {key: each for key, each in listed if each.kind != "constraint"}
-        # A profile on its own lists claims and statements, since a person may remove either.
-        self.repeats = Repeats(profile if "memories" in wanted.sections else {}, self._candidates)
-        team = offers.team
-        self._team = None if team is None else TeamPassages(entries, offers, team, self.packing)
-
-    def is_secret(self, memory: Resident | Memory) -> bool:
-        """Whether a memory has a secret, also when it is read as an answer."""
-        question = self._candidates.question(self._candidates.index.get(memory.id, NONE))
-        return has_secret(memory.content[:EXAMINED], question)
+        self._profile: Profile = {}
+        self.repeats = Repeats(self._candidates)
+        self._team = None
+        if (team := offers.team) is not None:
+            self._team = RunPassages(draft, team.runs, team.hits, offers.prompt_words)
 
     def options(self, with_passage: Collection[int]) -> Options:
         """List the options by descending value; general memories beyond their share come last.
@@ -79,6 +70,13 @@ class Chooser:
         Of the long texts that match the prompt, only those in `with_passage` get a passage.
         """
         candidates = self._candidates
+        profile = self._draft.profile
+        if "profile" in self._wanted.sections:
+            self._profile = {
+                key: each for key, each in profile.items() if each.kind != "constraint"
+            }
+        if "memories" in self._wanted.sections:  # a person may remove a claim or its source
+            self.repeats.watch(profile)
         quoted = self._profile_by_candidate()
         whole = self._whole_texts()
         passage_options = PassageOptions(
@@ -102,7 +100,7 @@ class Chooser:
         shares = np.zeros(len(places), np.float32)
         shares[of_passages] = [each.share for each in passages.values()]
         is_general = ~self._offers.is_history[places]
-        is_general[of_profile] = self._wanted.is_for_assistant
+        is_general[of_profile] = False
         lengths = np.fromiter(map(len, texts), np.intp, len(texts))
         # The passage from the end of the last session has no penalty for its length.
         lengths[of_passages] = [
@@ -160,8 +158,8 @@ class Chooser:
         for memory_id, each in self._profile.items():
             at = self._candidates.index.get(memory_id)
             # A chat may send its model only the last messages, and must not lose an allergy that
-            # way. A coding assistant keeps its whole conversation.
-            model_has_it = wanted.is_for_assistant or each.text in wanted.query
+            # way. So the profile quotes the current session too, except for the prompt.
+            model_has_it = each.text in wanted.query
             if at is not None and not (model_has_it and self._offers.is_hidden[at]):
                 found[at] = each
         return found
@@ -184,12 +182,9 @@ class Chooser:
         return sorted(set(newest.values()) - quoted)
 
     def _duplicate_key(self, at: int) -> object:
-        """A key that is equal for texts of which the context needs only one.
-
-        In a chat, the day is part of the key. A coding assistant hears the same requests every day.
-        """
+        """A key that is equal for texts of which the context needs only one on each day."""
         memory = self._candidates.memories[at]
-        day = None if self._wanted.is_for_assistant else memory.stated_ms // DAY_MS
+        day = memory.stated_ms // DAY_MS
         who = (memory.details or NO_DETAILS).who
         return day, who, memory.content.strip(), self._candidates.question(at)
 
@@ -200,7 +195,7 @@ class Chooser:
         """
         offers = self._offers
         if self._team is not None and offers.team is not None:
-            room = self.packing.tokens_left(limit)
+            room = self._packing.tokens_left(limit)
             self._take_options(
                 options, limit - round(room * (1 - offers.share_beside(offers.team)))
             )
@@ -209,15 +204,15 @@ class Chooser:
 
     def _limit_for_team(self, team_tokens: int, limit: int) -> int:
         """Like general memories, passages get more than half of the budget only for a clear hit."""
-        if self._offers.has_clear_hit and not self._wanted.adds_up:
+        if self._offers.has_clear_hit:
             return limit
-        other_tokens = self.packing.tokens - team_tokens
+        other_tokens = self._packing.tokens - team_tokens
         return min(limit, max(other_tokens, 0) + self._wanted.max_tokens // 2)
 
     def _take_options(self, options: Options, limit: int) -> None:
         """Add each option that fits into `limit` tokens, with the entries that belong to it."""
         candidates = self._candidates
-        packing = self.packing
+        packing = self._packing
         # In reverse, so that the best option of a candidate overwrites its others.
         best_text = dict(zip(options.places[::-1], options.texts[::-1], strict=True))
         room_chars = packing.characters_left(limit)

@@ -1,39 +1,28 @@
 """Which candidates a context may show, as far as their columns and the hits tell. No IO.
 
 A person's history fills the budget, since a prompt often needs a fact with which it shares no word.
-General memories have to be relevant, and so has everything for a coding assistant, whose contexts
-add up in its conversation. The turns of teams' conversations compete as passages instead; see
-`team_passages.py`.
+General memories have to be relevant. The turns of teams' conversations compete as passages instead;
+see `work/passages.py`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 import numpy as np
 
 from node.contexts.columns import Mask, places_in
+from node.contexts.draft import Draft
 from node.contexts.history.candidates import NONE, Candidates
 from node.contexts.history.values import Values
-from node.contexts.request import ContextRequest, is_own_turn
-from node.contexts.small_talk import is_pleasantry, is_trace
-from node.contexts.work.team_turns import Team, TurnHit, combined_score
+from node.contexts.hits import CLEAR_RELEVANCE, combined_score, is_update, least_relevance
+from node.contexts.small_talk import is_pleasantry
+from node.contexts.work.team_turns import Team
 from node.contexts.work.turn_labels import are_shared_turns, find_labels, hours_of
-from node.search.hits import RecallHit
-from node.search.recall import RecallResult
-from storage.conversations import conversation_key
-from storage.model import MemoryId, Resident
-from storage.rows.memory.sessions import Session
 from storage.text.passage_pool import PASSAGE_BYTES
 from storage.text.passages import begin_words_of, searched_words
 from storage.text.question import Words
 
-CLEAR_RELEVANCE: Final = 0.3
-"""The relevance from which a hit is clearly relevant."""
-MIN_SHARE_OF_BEST: Final = 0.25
-"""A hit that has to be relevant needs at least this share of the best hit's relevance."""
-MIN_SHARE_OF_BEST_FOR_ASSISTANTS: Final = 0.5
 REPLY_RELEVANCE_SHARE: Final = 0.8
 """The share of a turn's relevance that a reply to it has, which may use other words."""
 ENTRIES_WITH_UPDATE: Final = 3
@@ -47,52 +36,10 @@ MATCHING_TEXTS: Final = 8
 """The number of texts with the prompt's rarest words that are also offered as a passage."""
 COMPOUND_TEXTS: Final = 4
 """The number of long hits that are searched for compounds, such as "houseboat" for "house"."""
-MIN_COVERAGE_FOR_SECRETS: Final = 0.3
-"""The share of the prompt's words from which a text is shown although it has a secret."""
 MIN_SHARE_BESIDE_TEAM: Final = 1 / 4
 """A team's passages and the other memories can each count on this share of the budget."""
 MIN_SHARE_OF_USER: Final = 1 / 2
 """The share that a user's history keeps beside conversations that belong to no user."""
-
-
-def turn_hits(
-    recalls: Sequence[RecallResult],
-    wanted: ContextRequest,
-    hidden: Session | None,
-    relevance_floor: float,
-) -> dict[MemoryId, TurnHit]:
-    """The hits that are shared turns, by descending share of their recall's best score."""
-    if not any(conversation_key(hit.memory) for found in recalls for hit in found.hits):
-        return {}
-    shown = [
-        (hit, hit.score / (found.hits[0].score or 1.0))
-        for found in recalls
-        for hit in found.hits
-        if not (is_own_turn(hit.memory, hidden) or _is_noise(hit.memory, wanted))
-    ]
-    floor = _least_relevance((hit.relevance for hit, _ in shown), wanted, relevance_floor)
-    found: dict[MemoryId, TurnHit] = {}
-    for hit, share in sorted(shown, key=lambda each: -each[1]):
-        if hit.memory.id not in found and conversation_key(hit.memory) is not None:
-            found[hit.memory.id] = TurnHit(hit, share, _is_update(hit) or hit.relevance >= floor)
-    return found
-
-
-def _is_noise(memory: Resident, wanted: ContextRequest) -> bool:
-    """Whether a hit is small talk, or a stack trace that a coding prompt does not ask about."""
-    if wanted.is_for_assistant and is_trace(memory.content) and not is_trace(wanted.query):
-        return True
-    return is_pleasantry(memory.content)
-
-
-def _is_update(hit: RecallHit) -> bool:
-    return "recency" in hit.signals
-
-
-def _least_relevance(of_hits: Iterable[float], wanted: ContextRequest, floor: float) -> float:
-    """The relevance that a hit needs, given that of all hits and the model's floor."""
-    of_best = MIN_SHARE_OF_BEST_FOR_ASSISTANTS if wanted.is_for_assistant else MIN_SHARE_OF_BEST
-    return max(floor, of_best * max(of_hits, default=0.0))
 
 
 class WordMatches(NamedTuple):
@@ -108,27 +55,19 @@ class WordMatches(NamedTuple):
 class Offers:
     """The candidates of one context with their values.
 
-    The turns of the session `hidden` are left out, since the model has them. `is_early` says that
-    the session has just begun, so that the last one's end matters.
+    `is_early` says that the session has just begun, so that the last one's end matters.
     """
 
     def __init__(
-        self,
-        candidates: Candidates,
-        recalls: Sequence[RecallResult],
-        wanted: ContextRequest,
-        hidden: Session | None,
-        relevance_floor: float,
-        *,
-        is_early: bool,
-        team: Team | None = None,
+        self, draft: Draft, candidates: Candidates, team: Team | None, *, is_early: bool
     ) -> None:
+        recalls = draft.recalls
         self.candidates = candidates
-        self.wanted = wanted
+        self.wanted = wanted = draft.wanted
         self.team = team
-        self._hidden = hidden
-        self.is_hidden = candidates.of_session(hidden)
-        self.is_history = candidates.is_history & (not wanted.is_for_assistant)
+        self.is_hidden = candidates.of_session(draft.hidden)
+        """Marks the turns that the model already has."""
+        self.is_history = candidates.is_history.copy()
         self._is_teams: Mask | None = None
         if team is not None:
             self._is_teams = self._turns_of_teams(team)
@@ -143,8 +82,7 @@ class Offers:
             at: hit
             for memory_id, hit in distinct_hits.items()
             if (at := candidates.index.get(memory_id)) is not None
-            and not (self.is_hidden[at] or _is_noise(hit.memory, wanted))
-            and (candidates.applies_here[at] or (self._is_teams is not None and self._is_teams[at]))
+            and not (self.is_hidden[at] or is_pleasantry(hit.memory.content))
         }
         self._relevance = {at: hit.relevance for at, hit in self.hits.items()}
         self.has_clear_hit = max(self._relevance.values(), default=0.0) >= CLEAR_RELEVANCE
@@ -153,8 +91,9 @@ class Offers:
         self.is_offered: Mask = np.zeros(candidates.count, np.bool_)
         """The candidates whose whole text is an option."""
         self.matches: list[WordMatches] = []
-        if "memories" in wanted.sections and any(each.prepared for each in recalls):
-            self.is_offered = self._whole_texts_on_offer(relevance_floor)
+        if draft.has_search:
+            floor = draft.entries.context.settings.relevance_floor
+            self.is_offered = self._whole_texts_on_offer(floor)
             self.matches = [
                 self._word_matches(words, held)
                 for words, held in candidates.columns.words_held.items()
@@ -167,15 +106,11 @@ class Offers:
         """The words of the prompt, and of the turns that it follows up on."""
         return searched_words(list(dict.fromkeys(x for each in self.matches for x in each.words)))
 
-    def model_has(self, memory: Resident) -> bool:
-        """Whether a memory is one of the turns that the caller has put into the prompt."""
-        return is_own_turn(memory, self._hidden)
-
     def share_beside(self, team: Team) -> float:
         """The share of the room that other memories may take before the team's passages."""
         best = max((hit.score for hit in self.hits.values()), default=0.0) or 1.0
         score = combined_score(x.score / best for at, x in self.hits.items() if self.is_offered[at])
-        is_general = self.candidates.has_user and not team.conversations[0].name.is_personal
+        is_general = self.candidates.has_user and not team.runs[0].name.is_personal
         least = MIN_SHARE_OF_USER if is_general else MIN_SHARE_BESIDE_TEAM
         return min(max(score / (score + team.best_score), least), 1 - MIN_SHARE_BESIDE_TEAM)
 
@@ -194,7 +129,7 @@ class Offers:
     def _whole_texts_on_offer(self, relevance_floor: float) -> Mask:
         # A user's notes are independent facts, so a clear match rules out the unrelated ones.
         is_offered = self.is_history & (self.candidates.is_turn | (not self.has_clear_hit))
-        floor = _least_relevance(self._relevance.values(), self.wanted, relevance_floor)
+        floor = least_relevance(self._relevance.values(), relevance_floor)
         for at in self.hits:
             if not is_offered[at]:
                 is_offered[at] = self._is_relevant(at, floor)
@@ -203,7 +138,7 @@ class Offers:
         return is_offered & ~self.is_hidden
 
     def _is_relevant(self, at: int, floor: float) -> bool:
-        if _is_update(self.hits[at]) or self._relevance[at] >= floor:
+        if is_update(self.hits[at]) or self._relevance[at] >= floor:
             return True
         candidates = self.candidates
         is_reply = not candidates.by_user[at] or bool(candidates.is_answer[at])
@@ -215,7 +150,7 @@ class Offers:
     def _word_matches(self, words: Words, held: Mask) -> WordMatches:
         """Search all offered texts, since a recall favours short ones and the user's own."""
         candidates = self.candidates
-        is_searched = self.is_offered | (candidates.has_statement & candidates.applies_here)
+        is_searched = self.is_offered | candidates.has_statement
         held = held & is_searched
         self._add_compounds(words, held)
         counts = held.sum(axis=1)

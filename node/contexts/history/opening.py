@@ -7,13 +7,15 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final, NamedTuple
 
+from node.contexts.draft import Draft
 from node.contexts.entries import Entries
-from node.contexts.packing import Entry, Section
+from node.contexts.packing import Entry
 from node.contexts.small_talk import is_pleasantry, is_trace
 from node.sessions.store import session_key
 from node.sessions.summaries import EXTRACTIVE, Summary, quotation, summaries
+from storage.conversations import TURN
 from storage.filters import NO_FILTERS, Filters, passes
-from storage.model import NO_DETAILS, AgentProfile, Details, MemoryId, Resident
+from storage.model import NO_DETAILS, Details, MemoryId, Resident
 from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists, sessions, standing
 from storage.rows.memory.sessions import Session
@@ -25,12 +27,6 @@ NEWEST_READ: Final = 50
 """The newest memories that are read."""
 NEWEST_SHOWN: Final = 12
 """The newest memories that are shown."""
-REPOSITORY_TURNS: Final = 2
-"""In a repository, the turns among them: the last request and its answer."""
-MAX_TURN_CHARS: Final = 600
-"""Characters up to which such a turn is shown whole."""
-MIN_TURN_WORDS: Final = 4
-"""In a repository, a shorter turn is a remark such as "run it again"."""
 
 
 class Opening(NamedTuple):
@@ -46,24 +42,17 @@ class Opening(NamedTuple):
         return quoted | {each.id for each in self.newest}
 
 
-async def read_opening(
-    tx: Tx,
-    entries: Entries,
-    filters: Filters,
-    hidden: Session | None,
-    sections: Collection[Section],
-) -> Opening:
-    """Read the opening, without the summary of `hidden`, the session that the model already has."""
-    context = entries.context
-    agent = entries.agent
-    now = context.now()
-    newest: list[Resident] = []
+async def read_opening(tx: Tx, draft: Draft) -> Opening:
+    """Read the opening, without the summary of the session that the model already has."""
+    entries = draft.entries
+    filters = draft.wanted.filters
+    hidden = draft.hidden
+    now = entries.context.now()
     await standing.reuse_plans(tx)
-    if "recent" in sections or filters.repository is not None:
-        newest = await _newest(tx, entries, filters)
-    if "summary" not in sections:
+    newest = await _newest(tx, entries, filters) if "recent" in draft.wanted.sections else []
+    if "summary" not in draft.wanted.sections:
         return Opening((), newest)
-    last = await _last_sessions(tx, agent, None if filters.repository is None else newest)
+    last = await sessions.page(tx, session_key(entries.agent, "any"), LAST_SESSIONS)
     if hidden is not None:
         last = [session for session in last if session.id != hidden.id]
     allowed = [
@@ -71,7 +60,7 @@ async def read_opening(
         for summary in await _latest_summaries(tx, last, now)
         if all(passes(entries.resident(source), filters) for source in summary.sources)
     ]
-    return Opening(allowed, newest if "recent" in sections else ())
+    return Opening(allowed, newest)
 
 
 async def _newest(tx: Tx, entries: Entries, filters: Filters) -> list[Resident]:
@@ -85,21 +74,6 @@ async def _newest(tx: Tx, entries: Entries, filters: Filters) -> list[Resident]:
     await standing.allow_all_plans(tx)
     rows = await memory_lists.page(tx, viewer, now, limit=NEWEST_READ, filters=own)
     return list(map(entries.resident, rows))
-
-
-async def _last_sessions(
-    tx: Tx, agent: AgentProfile, turns: Sequence[Resident] | None
-) -> list[Session]:
-    """The last sessions; if `turns` are given, only theirs."""
-    if turns is None:
-        return await sessions.page(tx, session_key(agent, "any"), LAST_SESSIONS)
-    keys = list(dict.fromkeys(_details(each).sequence for each in turns if _is_turn(each)))
-    found = [
-        await sessions.get(tx, session_key(agent, key))
-        for key in keys[:SESSIONS_WITH_SUMMARY]
-        if key
-    ]
-    return [each for each in found if each is not None]
 
 
 async def _latest_summaries(tx: Tx, last: Sequence[Session], now: datetime) -> Sequence[Summary]:
@@ -128,28 +102,15 @@ def summary_entry(summary: Summary, left_out: Collection[MemoryId]) -> Entry | N
 def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:
     """The newest notes, and turns of the last session, that say something; the newest first."""
     found: list[Entry] = []
-    turns = 0
     sequences: list[str | None] = []
     for memory in newest:
         if not _has_substance(memory.content):
             continue
-        is_turn = _is_turn(memory)
-        if is_turn:
+        if _details(memory).source_type == TURN:
             sequences.append(_details(memory).sequence)
             if sequences[-1] != sequences[0]:
                 continue
-        entry = entries.of("recent", memory)
-        text = memory.content
-        if entries.repository is not None and is_turn:
-            if (
-                turns == REPOSITORY_TURNS
-                or len(text.split(maxsplit=MIN_TURN_WORDS)) < MIN_TURN_WORDS
-            ):
-                continue
-            turns += 1
-            if len(text) > MAX_TURN_CHARS:
-                entry = entry.quoting(quotation(text))
-        found.append(entry)
+        found.append(entries.of("recent", memory))
         if len(found) == NEWEST_SHOWN:
             break
     return found
@@ -159,9 +120,5 @@ def _details(memory: Resident) -> Details:
     return memory.details or NO_DETAILS
 
 
-def _is_turn(memory: Resident) -> bool:
-    return _details(memory).source_type == "turn"
-
-
 def _has_substance(text: str) -> bool:
-    return not (is_pleasantry(text) or is_trace(text[:MAX_TURN_CHARS]))
+    return not (is_pleasantry(text) or is_trace(text))

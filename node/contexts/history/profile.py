@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from itertools import dropwhile, takewhile
 from typing import Final
 
+from node.contexts.draft import Draft
 from node.contexts.entries import Entries
 from node.contexts.history.candidates import Candidates
 from node.contexts.secret_texts import has_secret
 from node.contexts.small_talk import is_pleasantry
-from node.contexts.standing import Claims, Profile, Standing, declared_profile
-from storage.filters import Filters, in_repository
+from node.contexts.standing import Profile, Standing, declared_profile
 from storage.model import NO_DETAILS, Memory, MemoryId, Resident
 from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists
@@ -30,13 +30,12 @@ MAX_REPLY_TURNS: Final = 4
 """The reply to a message is within this many turns after it; a long reply is stored in pieces."""
 
 
-def profile_of(
-    entries: Entries, claims: Claims, candidates: Candidates, filters: Filters
-) -> Profile:
+def profile_of(draft: Draft, candidates: Candidates) -> Profile:
     """Build the profile from the claims and the candidates that were read."""
+    entries = draft.entries
     pinned = [candidates.memories[at] for at in candidates.read_among(candidates.is_pinned)]
-    profile = declared_profile(entries, claims, pinned, filters)
-    answers = {} if entries.repository is not None else _answer_weights(candidates)
+    profile = declared_profile(entries, draft.background.claims, pinned, draft.wanted.filters)
+    answers = _answer_weights(candidates)
     wordings: set[object] = set()
     for at in sorted({*candidates.read_among(candidates.has_statement), *answers}, reverse=True):
         memory = candidates.memories[at]
@@ -46,9 +45,9 @@ def profile_of(
         wording = (normal_text, candidates.question(at))
         if wording in wordings:
             continue
-        entry = _statement_entry(entries, candidates, at, answers.get(at))
+        entry = _statement_entry(candidates, at, answers.get(at))
         if entry is not None:
-            profile[memory.id] = entry
+            profile[memory.id] = entry._replace(question=candidates.question(at))
             wordings.add(wording)
     return profile
 
@@ -73,22 +72,14 @@ def _answer_weights(candidates: Candidates) -> dict[int, int]:
     return found
 
 
-def _statement_entry(
-    entries: Entries, candidates: Candidates, at: int, answer_weight: int | None
-) -> Standing | None:
+def _statement_entry(candidates: Candidates, at: int, answer_weight: int | None) -> Standing | None:
     """Quote a candidate's standing statements; None if it has none that may be shown."""
     memory = candidates.memories[at]
     weight = candidates.statement_weights.item(at)
     text = memory.content
-    repository = entries.repository
-    is_elsewhere = repository is not None and not in_repository(memory, repository)
-    if weight and (is_elsewhere or weight == HALF_EXCHANGE or len(text) > MAX_WHOLE_CHARS):
+    if weight and (weight == HALF_EXCHANGE or len(text) > MAX_WHOLE_CHARS):
         found = statements_of(memory.details or NO_DETAILS, text)
-        if is_elsewhere:
-            # The words around them are about another repository, and perhaps another client.
-            found = tuple(each for each in found if each.is_personal)
-            text = f" {GAP} ".join(text[each.start : each.end] for each in found)
-        elif found:
+        if found:
             text = in_frame(text, (Span(each.start, each.end) for each in found))
         weight = max((each.weight for each in found), default=0)
     weight = max(weight, answer_weight or 0)

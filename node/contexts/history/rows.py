@@ -5,37 +5,29 @@ from __future__ import annotations
 from typing import Final
 
 import numpy as np
-from numpy.typing import NDArray
 
-from node.contexts.columns import Mask, ScopePlaces, column_at
+from node.contexts.columns import Mask, ScopePlaces, column_at, highest
 from node.contexts.history.candidates import Candidates, Columns
-from node.contexts.tables import Tables, View
+from node.contexts.tables import MAX_NEWEST, Tables, View
 from node.contexts.work.team_rows import TeamReader
 from node.contexts.work.team_turns import Team
 from storage import filter_columns, row_table
 from storage.kernels.tables import Scope
 from storage.kernels.vectors import cosines_at
 from storage.kernels.words import words_held
-from storage.model import MemoryId, Resident
+from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.row_table import ANY_STANDING, LISTED, PINNED, SPOKEN, is_ordered
-from storage.rows.memory import memory_lists, standing
+from storage.rows.memory import standing
 from storage.text.passages import searched_words
 
 MAX_NEAREST: Final = 1_500
 """Of a longer history, only this many memories nearest to the prompt are candidates."""
-MAX_NEWEST: Final = 200
-"""This many of the newest memories are candidates too. While the cold index is being rebuilt, older
-cold memories are candidates only if they have a standing statement or a recall finds them."""
 _READ_COLUMNS: Final = tuple(name for name in row_table.COLUMNS if name not in ("expires", "tags"))
 
 
 def _are_listed(scope: Scope, places: ScopePlaces) -> Mask:
     return column_at(scope, "traits", places) & LISTED > 0
-
-
-def _highest(places: ScopePlaces, values: NDArray[np.generic], count: int) -> ScopePlaces:
-    return places if len(places) <= count else places[values.argpartition(-count)[-count:]]
 
 
 class CandidateReader:
@@ -48,21 +40,19 @@ class CandidateReader:
         self._filters = tables.filters
         self._queries = tables.queries
         self._team = team
-        self.lacks_older_history = False
-        """Whether the cold index was not usable, and the history is longer than MAX_NEWEST."""
 
     async def read_columns(self) -> Candidates:
         """The candidates. Only the given ones have been read."""
         tables = self._tables
         columns = await tables.columns(self._columns, self._ids_without_index)
-        if self._team is not None and (turns := await self._team.add_repetitions(tables.records)):
+        if self._team is not None and (turns := await self._team.add_repetitions()):
             tables.given |= {each.id: each for each in turns}
             columns = await tables.columns(self._columns, self._ids_without_index)
         if filter_columns.needs_records(self._filters):
             records = await tables.allowed_records(columns.memories)
             columns = columns.subset(np.flatnonzero([each is not None for each in records]))
             columns = columns._replace(memories=list(filter(None, records)))
-        return Candidates(columns, self._viewer, tables.given, self._filters.repository)
+        return Candidates(columns, self._viewer, tables.given)
 
     async def read_texts(self, candidates: Candidates, wanted: Mask) -> None:
         """Give the wanted candidates their records, unless those are gone or fail the filters."""
@@ -72,7 +62,7 @@ class CandidateReader:
 
     async def read_team(self) -> Team | None:
         """The conversations that `read_columns` has found, with their records; None without any."""
-        return None if self._team is None else await self._team.read(self._tables.records)
+        return None if self._team is None else await self._team.read()
 
     def _columns(self, view: View) -> Columns:
         scope, given, unindexed = view
@@ -89,24 +79,21 @@ class CandidateReader:
 
     def _history(self, scope: Scope) -> tuple[ScopePlaces, bool]:
         """The candidates from the viewer's history, and whether they are all of that history."""
-        needs_only_statements = self._filters.repository is not None
         if self._viewer.user_id is None:
-            traits = ANY_STANDING if needs_only_statements else SPOKEN | ANY_STANDING
-            places = scope.with_traits(traits)
+            places = scope.with_traits(SPOKEN | ANY_STANDING)
             of_agent = filter_columns.AGENT.one_of([self._viewer.agent_id])
             places = places[of_agent.among(column_at(scope, of_agent.column, places))]
         else:
-            traits = ANY_STANDING if needs_only_statements else LISTED
-            places = scope.with_traits(traits, in_shared_parts=False)
-        if needs_only_statements or len(places) <= MAX_NEAREST:
-            return places, not needs_only_statements
+            places = scope.with_traits(LISTED, in_shared_parts=False)
+        if len(places) <= MAX_NEAREST:
+            return places, True
 
         created = column_at(scope, "created", places)
         prompts = [each.vector for each in self._queries if each.has_vector]
-        chosen = [_highest(places, created, MAX_NEWEST if prompts else MAX_NEAREST)]
+        chosen = [highest(places, created, MAX_NEWEST if prompts else MAX_NEAREST)]
         if prompts:
             nearness = np.max([cosines_at(scope, places, each) for each in prompts], axis=0)
-            chosen.append(_highest(places, nearness, MAX_NEAREST))
+            chosen.append(highest(places, nearness, MAX_NEAREST))
         chosen.append(places[column_at(scope, "traits", places) & ANY_STANDING > 0])
         return np.concatenate(chosen), False
 
@@ -140,25 +127,14 @@ class CandidateReader:
 
     async def _ids_without_index(self, tx: Tx) -> list[MemoryId]:
         """The cold candidates that PostgreSQL can find quickly."""
-        context = self._context
         viewer = self._viewer
-        filters = self._filters
-        now = context.now()
-        ids: list[MemoryId] = []
-        if filters.repository is None:
-            newest = await standing.history(tx, viewer, MAX_NEWEST)
-            self.lacks_older_history = len(newest) == MAX_NEWEST
-            ids += newest
-        stating = await standing.with_statements(tx, viewer, now, filters.as_of, filters.repository)
-        await standing.allow_all_plans(tx)
-        said = await memory_lists.visible_by_ids(tx, stating, viewer, now, superseded=True)
-        records = [Resident.of(each, context.node.node_id) for each in said]
-        turns = list(filter(is_ordered, (*self._tables.given.values(), *records)))
-        if turns:
-            around = await memory_lists.around(tx, turns, 1, viewer, now)
-            ids += [row.id for rows in around for row in rows]
+        newest = await standing.history(tx, viewer, MAX_NEWEST)
+        self._tables.lacks_older |= len(newest) == MAX_NEWEST
+        now = self._context.now()
+        stating = await standing.with_statements(tx, viewer, now, self._filters.as_of, None)
+        ids = [*newest, *stating, *await self._tables.neighbours_of(tx, stating, 1)]
         if self._team is not None:
             of_teams, are_all = await self._team.ids_without_index(tx)
-            self.lacks_older_history |= not are_all
+            self._tables.lacks_older |= not are_all
             ids += of_teams
-        return [*ids, *stating]
+        return ids

@@ -11,11 +11,13 @@ from typing import Final
 
 import numpy as np
 
-from node.contexts.columns import Mask, Places, places_in
+from node.contexts.columns import Mask, Places, id_of, places_in
 from node.contexts.history.candidates import NONE
-from node.contexts.history.offers import ENTRIES_WITH_UPDATE, MIN_COVERAGE_FOR_SECRETS, Offers
+from node.contexts.history.offers import ENTRIES_WITH_UPDATE, Offers
 from node.contexts.history.values import ENTRY_OVERHEAD_CHARS
+from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS
 from node.contexts.tokens import CHARS_PER_TOKEN
+from storage.model import MemoryId
 from storage.text.cues import Weight
 from storage.text.passage_pool import PASSAGE_BYTES
 from storage.text.quotes import MAX_ANSWER_CHARS, MAX_WHOLE_CHARS
@@ -43,11 +45,11 @@ class Shortlist:
         """The candidates whose passage has a chance of being chosen."""
         self._is_complete = candidates.count <= FEW_CANDIDATES
         if self._is_complete:
-            self.is_listed: Mask = candidates.applies_here | candidates.has_statement
+            self.is_listed: Mask = np.ones(candidates.count, np.bool_)
             self.with_passage.update(offers.word_shares)
             return
         self._weights = self._likely_weights()
-        self.is_listed = candidates.is_pinned & candidates.applies_here
+        self.is_listed = candidates.is_pinned.copy()
         if "memories" in offers.wanted.sections:
             budget_chars = offers.wanted.max_tokens * CHARS_PER_TOKEN
             self._add_best(
@@ -66,26 +68,24 @@ class Shortlist:
         fits = (self._weights > 0) | (candidates.lengths <= most_chars)
         return bool((is_option & fits & ~self.is_listed & ~candidates.is_read).any())
 
-    def count_unlisted_statements(self) -> int:
+    def unlisted_statements(self) -> list[MemoryId]:
         """The entries of the profile that were not even read."""
         if self._is_complete:
-            return 0
+            return []
         candidates = self._candidates
-        is_entry = candidates.has_statement & candidates.by_user & candidates.applies_here
-        return int((is_entry & ~self.is_listed & ~candidates.is_read).sum())
+        is_entry = candidates.has_statement & candidates.by_user
+        unlisted = places_in(is_entry & ~self.is_listed & ~candidates.is_read)
+        return [id_of(candidates.columns.memories[at]) for at in unlisted.tolist()]
 
     def _likely_weights(self) -> Places:
         """The highest weight that the profile can give to each candidate."""
         candidates = self._candidates
         weights = candidates.statement_weights * (candidates.has_statement & candidates.by_user)
         weights[weights == HALF_EXCHANGE] = Weight.POSSIBLE
-        if self._offers.wanted.filters.repository is None:
-            answers = places_in(candidates.is_answer & candidates.is_own)
-            of_both = (
-                candidates.statement_weights[answers]
-                + candidates.statement_weights[candidates.previous[answers]]
-            )
-            weights[answers] = np.where(of_both > 0, Weight.VITAL, Weight.POSSIBLE)
+        answers = places_in(candidates.is_answer & candidates.is_own)
+        of_answers = candidates.statement_weights[answers]
+        of_questions = candidates.statement_weights[candidates.previous[answers]]
+        weights[answers] = np.where(of_answers + of_questions > 0, Weight.VITAL, Weight.POSSIBLE)
         return weights
 
     def _add_best(self, budget_chars: int, list_chars: int) -> None:

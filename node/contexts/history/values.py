@@ -9,9 +9,6 @@ passages with the prompt's words, and for the newest turns.
 
 Length matters as much as meaning: people state facts in few words, and one long answer takes the
 room of ten of them. The weights were chosen from a coarse grid on the data of `bench quality`.
-
-A team's turns are long, and mostly repeat their task. They are valued passage by passage, and by
-their place in their conversation; see `passage_values`.
 """
 
 from __future__ import annotations
@@ -19,18 +16,16 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 from datetime import datetime
 from functools import reduce
-from typing import Final, NamedTuple
+from typing import Final
 
 import numpy as np
-from numpy.typing import NDArray
 
-from node.contexts.columns import Floats, Mask, Places, places_in
+from node.contexts.columns import Floats, Places, places_in
 from node.contexts.history.candidates import Candidates
 from node.search.recall import RecallResult
 from storage.filter_columns import speaker_label
 from storage.kernels.vectors import Centred
 from storage.model import to_ms
-from storage.text.passage_pool import PassagePool
 from storage.text.question import ASSISTANTS, Question
 
 NEIGHBOUR_WEIGHT: Final = 0.25
@@ -60,25 +55,6 @@ MIN_UPDATE_COSINE: Final = 0.2
 """The cosine from which a later text may update an earlier one."""
 ZEROS_IN_MEAN: Final = 10
 """The mean of a few vectors says little, so this many zero vectors are averaged in."""
-
-# The weights for a team's passages.
-MATCH_WEIGHT: Final = 1.5
-"""The weight of a passage's BM25 score, divided by the best one."""
-CONVERSATION_WEIGHT: Final = 1.0
-TURN_WEIGHT: Final = 0.5
-LAST_TURNS_BONUS: Final = 0.6
-PLACE_WEIGHT: Final = 0.6
-"""Later turns build on the earlier ones, and correct them."""
-CHAT_TURN_WEIGHT: Final = 3.0
-CHAT_USER_BONUS: Final = 1.0
-"""In a colleague's chat with a person, these two take the place of the four weights above."""
-NOVELTY_WEIGHT: Final = 1.5
-"""The weight of the share of its words that neither the prompt nor the chosen passages have. A
-restated task has none, however well it matches."""
-TOKEN_PENALTY: Final = 0.15
-"""The factor on the logarithm of its tokens."""
-MIN_COUNTED_TOKENS: Final = 25
-REPETITION_PENALTY: Final = 0.5
 
 
 class Values:
@@ -180,46 +156,6 @@ class Values:
         is_later = self._candidates.stated_order > self._candidates.stated_order[at]
         alike = places_in((cosines >= MIN_UPDATE_COSINE) & (self._speakers == speaker) & is_later)
         return alike[(-cosines[alike]).argsort(kind="stable")]
-
-
-class TurnSignals(NamedTuple):
-    """What is known about a team's turn besides its text. Each is from 0 to 1."""
-
-    conversation: float
-    """The score of its conversation, by the best one's."""
-    recalled: float
-    """Its score in a recall, by the best one."""
-    replies_to: float
-    """The same for the turn before it, if that is another speaker's."""
-    is_last: bool
-    place: float
-    """From the start of the conversation to its end."""
-    is_in_chat: bool
-    is_users: bool
-
-
-def passage_values(
-    pool: PassagePool, turns: Sequence[TurnSignals], is_repeated: Mask
-) -> NDArray[np.float64]:
-    """The value of each passage of a team's turns, to which its novelty is yet to be added.
-
-    A passage that `is_repeated` occurs in another conversation too.
-    """
-    of_turns = np.array([*map(_turn_value, turns)])
-    matches = pool.matches()
-    values: NDArray[np.float64] = MATCH_WEIGHT * matches / (matches.max(initial=0.0) or 1.0)
-    values += of_turns[pool.texts]
-    values -= TOKEN_PENALTY * np.log(np.maximum(pool.tokens, MIN_COUNTED_TOKENS))
-    values -= REPETITION_PENALTY * is_repeated
-    return values
-
-
-def _turn_value(turn: TurnSignals) -> float:
-    if turn.is_in_chat:  # a chat has many subjects, and its end is no outcome
-        return CHAT_TURN_WEIGHT * turn.recalled + CHAT_USER_BONUS * turn.is_users
-    recalled = max(turn.recalled, turn.replies_to)  # an objection often has other words
-    value = CONVERSATION_WEIGHT * turn.conversation**2 + TURN_WEIGHT * recalled
-    return value + LAST_TURNS_BONUS * turn.is_last + PLACE_WEIGHT * turn.place
 
 
 def _names_speaker_or_past(question: Question, now: datetime) -> bool:

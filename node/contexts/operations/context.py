@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Final
 
 import trio
-from msgspec import UNSET, structs
+from msgspec import UNSET
 from pydantic import BeforeValidator, Field
 
 from mnemesh.client.chat import prompt_text
@@ -29,41 +27,33 @@ from node.api.inputs import (
 from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, Time
 from node.api.route import MAX_IMPORT, Route
-from node.contexts.context import fill, log_record
+from node.contexts.callers import fill
+from node.contexts.draft import Draft
 from node.contexts.entries import Entries
 from node.contexts.history.profile import exchanges_of
+from node.contexts.operations.searches import TURN_END_CHARS, search_for_prompt
 from node.contexts.packing import HEADINGS, Entry, Section
-from node.contexts.request import Background, ContextRequest, is_own_turn, read_background
+from node.contexts.record import log_record
+from node.contexts.request import Background, ContextRequest, read_background
 from node.contexts.small_talk import is_pleasantry
 from node.contexts.standing import Kind, read_claims
 from node.contexts.tokens import tokenizer
-from node.contexts.work.team_turns import combined_score
 from node.process.roles import Role
-from node.search import recall as local
-from node.search.degraded import CATCHING_UP, NOT_IN_STEP, WENT_BACK
-from node.search.hits import RecallHit
-from node.search.mesh.conversation import recall_conversation
+from node.search.degraded import CATCHING_UP, COLD_NOT_SEARCHED, NOT_IN_STEP, WENT_BACK
 from node.search.operations.recall import (
     HitFilters,
     RecallInput,
     filters_of,
-    query_of,
-    recall_within_reach,
 )
 from node.search.operations.results import MeshSummary, mesh_summary
-from node.search.prepared_query import HiddenTurns
-from node.search.query import MAX_LIMIT, RecallQuery, reads_graph
-from node.search.recall import RecallResult
+from node.search.query import MAX_LIMIT
 from node.search.settings import RecallReach
-from node.search.traversal import walk_from
 from node.sessions.operations.sessions import Key
 from node.sessions.store import session_key
 from node.validation import field_error
-from storage.conversations import TURN, ConversationKey, conversation_key
 from storage.filters import Filters
-from storage.model import AgentProfile, Resident, id_text, iso_time
+from storage.model import AgentProfile, id_text, iso_time
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
-from storage.row_table import sequence_label
 from storage.rows.memory.sessions import Session, SessionKey
 from storage.text.passage_pool import letters
 from storage.text.terms import query_words
@@ -77,8 +67,6 @@ PROMPT_END_CHARS: Final = 4_000
 """Characters at each end of a long prompt that are searched for."""
 MAX_FOLLOW_UP_WORDS: Final = 3
 """A prompt with no more content words than these may be a follow-up such as "which is cheaper?"."""
-TURN_END_CHARS: Final = 200
-"""Characters of each of the last turns that are searched for with a follow-up."""
 MAX_EXCLUDED: Final = 5_000
 
 
@@ -252,7 +240,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         given.own_turns,
         with_opening=given.sections is not None or not given.query.strip(),
         is_for_assistant=is_for_assistant,
-        may_follow_up=is_brief and not is_for_assistant,
+        may_follow_up=is_brief or is_for_assistant,
         exclude=frozenset(given.exclude),
         with_ids=given.with_ids,
         session=None if key is None else key.key,
@@ -264,33 +252,39 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
     session = background.session
     hidden = None if given.own_turns else session
 
-    query = _query(call, recall_input, wanted, hidden)
-    found = await _recall_for_prompt(call, recall_input, query)
+    # A coding assistant's last turns only weigh what its prompt finds; see `work/subject.py`.
+    followed = () if is_for_assistant else background.last_turns
+    searched = await search_for_prompt(call, recall_input, hidden, followed)
+    found = searched.recalls[0]
     may_write = Permission.REMEMBER in call.credential.permissions and services.agents.get(agent.id)
     if key is not None and session is None and may_write:
         session = await _start_if_possible(call, key)
-    recalls = [found, *await _recall_without_general(call, query, found)]
-    if is_for_assistant:
-        recalls += await _recall_without_own_turns(call, query, found, hidden)
-    recalls += await _recall_with_last_turns(call, query, background.last_turns)
-    of_conversation = await _recall_best_conversation(call, recall_input, query, found)
-    remote = [hit.memory for each in of_conversation for hit in each.hits if hit.tier == "mesh"]
 
-    filled = await fill(entries, background, recalls, wanted, remote)
-    packing = filled.packing
+    draft = Draft(entries, wanted, background, searched.recalls, searched.remote_turns)
+    await fill(draft)
+    packing = draft.packing
     if session is not None and may_write:
         services.sessions.record(log_record(session, packing, found, search.now()))
 
     parts = [_part(entries, each) for each in packing.entries]
-    degraded = [name for each in (*recalls, *of_conversation) for name in each.degraded]
-    degraded += filled.degraded
+    degraded = [
+        name for each in (*searched.recalls, *searched.of_conversation) for name in each.degraded
+    ]
+    degraded += draft.degraded
+    if draft.tables.lacks_older:
+        degraded.append(COLD_NOT_SEARCHED)
     if any(each.memory and search.is_unconfirmed(each.memory) for each in packing.entries):
         degraded.append(CATCHING_UP)
     if search.may_miss_copies(search.agents.viewer(agent)):
         degraded.append(NOT_IN_STEP)
     mesh = UNSET if found.mesh is None else mesh_summary(found, found.mesh, explain=False)
     return PromptContext(
-        packing.text(), packing.tokens, parts, filled.omitted, list(dict.fromkeys(degraded)), mesh
+        packing.text(),
+        packing.tokens,
+        parts,
+        len(draft.omitted),
+        list(dict.fromkeys(degraded)),
+        mesh,
     )
 
 
@@ -305,9 +299,16 @@ async def profile(call: Call, given: ProfileInput) -> UserProfile:
     entries = Entries(search, agent.for_user(agent.user_id), given.repository)
     filters = Filters(as_of=given.as_of, repository=given.repository)
     sections: list[Section] = ["constraints", "profile"]
-    wanted = ContextRequest("", given.max_tokens, sections, given.now or search.now(), filters)
+    now = given.now or search.now()
+    is_for_assistant = given.repository is not None
+    wanted = ContextRequest(
+        "", given.max_tokens, sections, now, filters, is_for_assistant=is_for_assistant
+    )
     background = Background(claims=await read_claims(entries, filters))
-    packing, omitted, profile, candidates, _ = await fill(entries, background, (), wanted)
+    draft = Draft(entries, wanted, background)
+    await fill(draft)
+    packing = draft.packing
+    profile = draft.profile
     shown = [profile[each.ids[0]] for each in packing.entries if each.ids[0] in profile]
     shown.sort(key=lambda each: (each.kind != "constraint", each.entry(entries).moment))
     sources = [each.source or each.memory.id for each in shown]
@@ -315,8 +316,7 @@ async def profile(call: Call, given: ProfileInput) -> UserProfile:
     found = []
     for standing, source in zip(shown, sources, strict=True):
         entry = standing.entry(entries)
-        at = candidates.index.get(standing.memory.id)
-        question = None if at is None or standing.kind != "statement" else candidates.question(at)
+        question = standing.question
         found.append(
             ProfileEntry(
                 kind=standing.kind,
@@ -330,7 +330,7 @@ async def profile(call: Call, given: ProfileInput) -> UserProfile:
                 ],
             )
         )
-    return UserProfile(packing.text(), packing.tokens, found, omitted)
+    return UserProfile(packing.text(), packing.tokens, found, len(draft.omitted))
 
 
 async def _load_events_and_tokenizer(call: Call) -> None:
@@ -396,97 +396,3 @@ def _text_to_search(prompt: str) -> str:
     if len(prompt) <= 2 * PROMPT_END_CHARS:
         return prompt
     return f"{prompt[:PROMPT_END_CHARS]}\n{prompt[-PROMPT_END_CHARS:]}"
-
-
-def _query(
-    call: Call, recall_input: RecallInput, wanted: ContextRequest, hidden: Session | None
-) -> RecallQuery:
-    """A coding assistant's query also finds the `hidden` turns; see `_recall_without_own_turns`."""
-    query = query_of(call, recall_input)
-    if wanted.is_for_assistant:
-        return query
-    return structs.replace(query, hidden_turns=_turns_of(hidden), is_for_chat=True)
-
-
-def _turns_of(session: Session | None) -> HiddenTurns | None:
-    if session is None:
-        return None
-    label = sequence_label(session.agent_id, session.user_id, session.key)
-    return HiddenTurns(label, session.summarised_to)
-
-
-async def _recall_for_prompt(
-    call: Call, recall_input: RecallInput, query: RecallQuery
-) -> RecallResult:
-    """The hits for the query; without one, only the walk that finds constraints."""
-    search = call.services.search
-    if recall_input.query:
-        return await recall_within_reach(call, recall_input, query)
-    if not (recall_input.folder and reads_graph(search, query.agent)):
-        return RecallResult(())
-    walk = walk_from(query.agent, "", (), recall_input.folder)
-    await walk.run(search)
-    return RecallResult((), walk=tuple(walk.claims))
-
-
-async def _recall_best_conversation(
-    call: Call, recall_input: RecallInput, query: RecallQuery, found: RecallResult
-) -> list[RecallResult]:
-    """The turns of the best conversation among the hits, if this node may lack some."""
-    if found.mesh is None or query.filters.source_type not in (None, TURN):
-        return []
-    by_key: dict[ConversationKey, list[RecallHit]] = defaultdict(list)
-    for hit in found.hits:
-        if key := conversation_key(hit.memory):
-            by_key[key].append(hit)
-    best = max(by_key, key=lambda key: combined_score(x.score for x in by_key[key]), default=None)
-    # The user's id leaves this node only if the caller has asked for the mesh.
-    if best is None or (best.user_id is not None and recall_input.reach != "mesh"):
-        return []
-    services = call.services
-    is_whole_here = not services.search.lacks_copies(best.project_id)
-    if is_whole_here and all(hit.tier != "mesh" for hit in by_key[best]):
-        return []
-    return await recall_conversation(services.search, services.mesh, query, best)
-
-
-async def _recall_without_general(
-    call: Call, query: RecallQuery, found: RecallResult
-) -> list[RecallResult]:
-    """A recall without the general memories, if these took most of the hits."""
-    user_id = query.agent.user_id
-    general = sum(hit.memory.user_id != user_id for hit in found.hits)
-    if len(found.hits) < query.limit or 2 * general <= query.limit:
-        return []
-    narrower = structs.replace(query, agent=query.agent.for_user(user_id))
-    return [await local.recall(call.services.search, narrower)]
-
-
-async def _recall_without_own_turns(
-    call: Call, query: RecallQuery, found: RecallResult, hidden: Session | None
-) -> list[RecallResult]:
-    """A recall without the turns of `hidden`, if these took most of the hits.
-
-    Leaving them out of every recall would give their places to weak matches, and the contexts of a
-    coding assistant add up in its conversation.
-    """
-    if 2 * sum(is_own_turn(hit.memory, hidden) for hit in found.hits) <= query.limit:
-        return []
-    narrower = structs.replace(query, hidden_turns=_turns_of(hidden))
-    return [await local.recall(call.services.search, narrower)]
-
-
-async def _recall_with_last_turns(
-    call: Call, query: RecallQuery, turns: Sequence[Resident]
-) -> list[RecallResult]:
-    """A recall of a prompt together with the exchange before it.
-
-    It stays on this node, since other nodes would read those turns.
-    """
-    texts = [each.content for each in turns if each.content.strip() != query.query]
-    ends = [each[-TURN_END_CHARS:] for each in texts if not is_pleasantry(each)][-2:]
-    if not ends:
-        return []
-    together = structs.replace(query, query=" ".join([*ends, query.query]))
-    found = await local.recall(call.services.search, together)
-    return [found, *await _recall_without_general(call, together, found)]

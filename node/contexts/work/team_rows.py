@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import replace
 from functools import cached_property
 from itertools import pairwise
-from typing import Final, TypeAlias
+from typing import Final
 
 import numpy as np
 
 from node.contexts.columns import ScopePlaces, column_at, id_of
-from node.contexts.history.offers import turn_hits
-from node.contexts.request import ContextRequest
+from node.contexts.draft import Draft
+from node.contexts.work.runs import ROW_NAMES, with_records
 from node.contexts.work.team_turns import (
     BEST_CONVERSATIONS,
     LATEST_RUNS,
-    ROW_NAMES,
     Team,
     TeamRequest,
     TurnColumns,
     choose_turns,
-    with_records,
 )
 from node.contexts.work.turn_labels import (
     are_shared_turns,
@@ -31,48 +27,29 @@ from node.contexts.work.turn_labels import (
     label_of,
     labels_of,
 )
-from node.search.context import SearchContext
 from node.search.query import now_ms
-from node.search.recall import RecallResult
 from storage import row_table
-from storage.conversations import ConversationKey
-from storage.filter_columns import AGENT, HAS_USER, PROJECT, applies_in
-from storage.filters import NO_FILTERS, passes
+from storage.conversations import ConversationKey, conversation_key
+from storage.filter_columns import AGENT, HAS_USER, PROJECT
 from storage.kernels.tables import Scope
 from storage.kernels.words import words_held
-from storage.model import MemoryId, Resident, Viewer
+from storage.model import MemoryId, Resident
 from storage.postgres.pool import Tx
 from storage.rows.memory import conversations
-from storage.rows.memory.sessions import Session
 from storage.text.passages import searched_words
 from storage.text.traits import LENGTH, traits_of
-
-ReadRecords: TypeAlias = Callable[[Sequence[Resident | MemoryId]], Awaitable[list[Resident | None]]]
-"""Returns the record of each memory, or None if it is gone."""
 
 MAX_COLD_TURNS: Final = 200
 """While the cold index is not usable, a context reads only this many turns under a key."""
 
 
 class TeamReader:
-    """Finds the conversations to which a prompt's recalls lead, for a `CandidateReader`.
+    """Finds the conversations to which a prompt's recalls lead, for a `CandidateReader`."""
 
-    The turns of the session `hidden` are no hits, since the model has them.
-    """
-
-    def __init__(
-        self,
-        context: SearchContext,
-        viewer: Viewer,
-        recalls: Sequence[RecallResult],
-        wanted: ContextRequest,
-        hidden: Session | None,
-    ) -> None:
-        self._context = context
-        self._viewer = viewer
-        self._recalls = recalls
-        self._wanted = wanted
-        self._hidden = hidden
+    def __init__(self, draft: Draft) -> None:
+        self._draft = draft
+        self._context = draft.tables.context
+        self._viewer = draft.tables.viewer
         self._team: Team | None = None
         self._missed_repetitions: list[Resident | MemoryId] = []
         """The latest turns with the text of the best hit, if the recall had no room for them."""
@@ -80,12 +57,16 @@ class TeamReader:
     @cached_property
     def _request(self) -> TeamRequest:
         """A chat, which has no colleague's turn in sight, need not compute it."""
-        wanted = self._wanted
-        floor = self._context.settings.relevance_floor
+        draft = self._draft
         current = None
-        if wanted.session is not None:
-            current = ConversationKey(self._viewer.project, self._viewer.user_id, wanted.session)
-        return TeamRequest(turn_hits(self._recalls, wanted, self._hidden, floor), current)
+        if (session := draft.wanted.session) is not None:
+            current = ConversationKey(self._viewer.project, self._viewer.user_id, session)
+        if not any(conversation_key(hit.memory) for found in draft.recalls for hit in found.hits):
+            return TeamRequest({}, current)
+        shared = {
+            key: each for key, each in draft.hits.items() if conversation_key(each.hit.memory)
+        }
+        return TeamRequest(shared, current)
 
     def find(self, scope: Scope, given: ScopePlaces) -> None:
         """Choose the turns to read; the hits are among the `given` ones. Needs the graph's lock."""
@@ -94,34 +75,24 @@ class TeamReader:
         latest = [] if repeated is None else _latest_repetitions(scope, repeated.hit.memory)
         self._missed_repetitions = [x for x in latest if id_of(x) not in self._request.hits]
 
-    async def add_repetitions(self, read_records: ReadRecords) -> list[Resident]:
+    async def add_repetitions(self) -> list[Resident]:
         """Count the missed repetitions of the best hit as hits, for which `find` must run again."""
         if not self._missed_repetitions:
             return []
-        turns = list(filter(None, await read_records(self._missed_repetitions)))
+        turns = list(filter(None, await self._draft.tables.records(self._missed_repetitions)))
         for turn in turns:
             self._request = self._request.with_repetition(turn)
         return turns
 
-    async def read(self, read_records: ReadRecords) -> Team | None:
+    async def read(self) -> Team | None:
         """The conversations that were found, with their records; None without any."""
         team = self._team
         if team is None:
             return None
-        filters = replace(self._wanted.filters, unassigned=self._wanted.with_unassigned)
-        is_filtered = filters != NO_FILTERS
-        was_removed = self._context.residency.was_removed
-        turns = [turn for each in team.conversations for turn in each.turns]
-        records = {
-            each.id: each
-            for each in await read_records(turns)
-            if each and not was_removed(each.id) and (not is_filtered or passes(each, filters))
-        }
-        with_texts = [
-            with_records(each, [records.get(id_of(turn)) for turn in each.turns])
-            for each in team.conversations
-        ]
-        return team._replace(conversations=with_texts)
+        records = await self._draft.tables.records_of(
+            [turn for run in team.runs for turn in run.turns], self._draft.wanted.filters
+        )
+        return team._replace(runs=[with_records(each, records) for each in team.runs])
 
     async def ids_without_index(self, tx: Tx) -> tuple[list[MemoryId], bool]:
         """The newest turns under the best keys and the replies to hits; and whether that is all."""
@@ -145,9 +116,6 @@ class TeamReader:
         rows = {name: column_at(scope, name, places) for name in ("kinds", "sources")}
         is_turn = are_shared_turns(rows["kinds"])
         is_turn &= PROJECT.of(authors) == PROJECT.packed(viewer.project)
-        if (repository := self._wanted.filters.repository) is not None:
-            applies = applies_in(repository, unassigned=self._wanted.with_unassigned)
-            is_turn &= applies.among(authors)
         wanted_labels = np.unique(np.array([*map(label_of, keys)], np.uint64))
         is_wanted, _ = find_labels(labels_of(rows), wanted_labels)
         columns = self._turn_columns(scope, np.sort(places[is_turn & is_wanted]), given)
@@ -171,7 +139,7 @@ class TeamReader:
 
     def _turn_columns(self, scope: Scope, places: ScopePlaces, given: ScopePlaces) -> TurnColumns:
         """The columns at ascending places."""
-        question = next(each.prepared.question for each in self._recalls if each.prepared)
+        question = self._draft.tables.queries[0].question
         words = searched_words(question.topic_words)
         given = np.intersect1d(given, places)
         ids = map(id_of, scope.memories_at(given))

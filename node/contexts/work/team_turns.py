@@ -8,58 +8,40 @@ right conversations. The context reads those hits, and the other turns of the be
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from node.contexts.columns import Mask, Places, Rows, id_of, places_in
+from node.contexts.hits import RatedHit, RatedHits, combined_score
 from node.contexts.packing import Conversation
+from node.contexts.work.runs import Run, in_conversations, promising_turns
 from node.contexts.work.turn_labels import Labels, label_of, labels_of
-from node.search.hits import RecallHit
 from storage.conversations import LONGEST_SILENCE_MS, ConversationKey, conversation_key
 from storage.filter_columns import AGENT
-from storage.model import NO_DETAILS, AgentId, MemoryId, Resident
+from storage.model import AgentId, MemoryId, Resident
 from storage.row_table import OWN_WORDS
 from storage.text.traits import LENGTH
 
-ROW_NAMES: Final = ("created", "sequences", "positions", "traits", "kinds", "authors", "sources")
-"""The columns that `TurnColumns` has."""
 BEST_CONVERSATIONS: Final = 3
 """Of this many conversations, the turns that are no hits are read too."""
-HIT_DECAY: Final = 0.5
-"""The hits of a conversation count 1, 1/2, 1/4 and so on, so that a long one cannot win by size."""
 LATEST_RUNS: Final = 2
 """The runs of a repeated task that go first. The very latest may be the one that is under way."""
-LAST_TURNS: Final = 2
-"""The turns that end a conversation, and usually have its outcome."""
 MIN_SHARE_OF_PERSON: Final = 1 / 4
 """In a chat, the person has at least this share of the turns."""
-MAX_TURNS: Final = 60
-MAX_CHARS: Final = 25_000
-"""About the most that is read of a conversation besides its hits."""
-MAX_COUNTED_CHARS: Final = MAX_CHARS // 5
-"""A longer turn counts as this long, so that a huge ending leaves room for the replies to hits."""
 MAX_HIT_CHARS: Final = 120_000
 """Further hits are left out when the better ones have this many characters."""
-
-
-class TurnHit(NamedTuple):
-    """A hit that is a shared turn."""
-
-    hit: RecallHit
-    share: float
-    """Its score divided by the best one of its recall."""
-    is_relevant: bool
 
 
 class TeamRequest(NamedTuple):
     """What leads a context to conversations."""
 
-    hits: Mapping[MemoryId, TurnHit]
+    hits: RatedHits
     """By descending share."""
     current: ConversationKey | None
     """The key of the session in which the prompt was made."""
@@ -71,7 +53,7 @@ class TeamRequest(NamedTuple):
         return list(filter(None, dict.fromkeys([self.current, *map(conversation_key, relevant)])))
 
     @property
-    def repeated_hit(self) -> TurnHit | None:
+    def repeated_hit(self) -> RatedHit | None:
         """The best hit if another one has the same text, so that there may be many more."""
         texts = [each.hit.memory.content for each in self.hits.values()]
         return next(iter(self.hits.values())) if texts and texts[0] in texts[1:] else None
@@ -96,26 +78,11 @@ class TurnColumns(NamedTuple):
     """A matrix with a row for each word of the prompt."""
 
 
-class TeamConversation(NamedTuple):
-    """A conversation, with those of its turns that the context reads."""
-
-    name: Conversation
-    score: float
-    """By the best conversation's."""
-    is_chat: bool
-    """Whether it is one agent's talk with a person, and not the work on a task."""
-    size: int
-    """The number of all its visible turns."""
-    places: Sequence[int]
-    """The ascending places of the `turns` among those."""
-    turns: Sequence[Resident | MemoryId]
-
-
 class Team(NamedTuple):
     """What a context considers of teams' conversations."""
 
-    conversations: Sequence[TeamConversation]
-    hits: Mapping[MemoryId, TurnHit]
+    runs: Sequence[Run]
+    hits: RatedHits
     best_score: float
     """The `combined_score` of the best conversation."""
     joint_hours: Labels
@@ -123,19 +90,7 @@ class Team(NamedTuple):
 
     @property
     def ids(self) -> set[MemoryId]:
-        return {id_of(turn) for each in self.conversations for turn in each.turns}
-
-    @property
-    def records(self) -> list[Resident]:
-        """The turns that have been read."""
-        turns = (turn for each in self.conversations for turn in each.turns)
-        return [turn for turn in turns if isinstance(turn, Resident)]
-
-
-def combined_score(shares: Iterable[float]) -> float:
-    """What some hits are worth together."""
-    ordered = sorted(shares, reverse=True)
-    return sum(share * HIT_DECAY**rank for rank, share in enumerate(ordered))
+        return {id_of(turn) for each in self.runs for turn in each.turns}
 
 
 class _Found(NamedTuple):
@@ -146,13 +101,13 @@ class _Found(NamedTuple):
     is_chat: bool
     order: Places
     """The indexes of its turns in the columns, by time."""
-    hits: Mapping[int, TurnHit]
+    hits: Mapping[int, RatedHit]
     """By their places in that order."""
 
 
 def choose_turns(
     columns: TurnColumns, wanted: TeamRequest, reader: AgentId, now_ms: int
-) -> tuple[list[TeamConversation], float]:
+) -> tuple[list[Run], float]:
     """The conversations that the context reads, the best first, and the best one's score."""
     found = _conversations(columns, wanted, reader, now_ms)
     lengths = (columns.rows["traits"] & LENGTH).astype(np.intp)
@@ -166,15 +121,15 @@ def choose_turns(
             if hit.hit.memory.id in read_hits and (is_best or hit.is_relevant)
         }
         if is_best:
-            places.update(_other_turns(columns, each, lengths[each.order]).tolist())
+            shares = {place: hit.share for place, hit in each.hits.items()}
+            held = partial(columns.words_held, each.order)
+            places.update(promising_turns(lengths[each.order], shares, held).tolist())
         start = datetime.fromtimestamp(columns.rows["created"].item(each.order[0]) / 1000, UTC)
         name = Conversation(start, each.key.session, is_personal=each.key.user_id is not None)
         ascending = sorted(places)
         turns = columns.memories(each.order[ascending])
         score = each.score / found[0].score
-        chosen.append(
-            TeamConversation(name, score, each.is_chat, len(each.order), ascending, turns)
-        )
+        chosen.append(Run(name, score, each.is_chat, len(each.order), ascending, turns))
     return chosen, found[0].score if found else 0.0
 
 
@@ -183,18 +138,15 @@ def _conversations(
 ) -> list[_Found]:
     """The conversations with a relevant hit, and the current one; the best comes first."""
     rows = columns.rows
-    labels = labels_of(rows)
-    order = np.lexsort((rows["sequences"], rows["positions"], rows["created"], labels))
-    labels = labels[order]
+    order, is_first = in_conversations(rows)
+    labels = labels_of(rows)[order]
     created = rows["created"][order]
-    is_first = np.ones(len(order), np.bool_)
-    is_first[1:] = (labels[1:] != labels[:-1]) | (np.diff(created) > LONGEST_SILENCE_MS)
     starts: list[int] = [*places_in(is_first).tolist(), len(order)]
     numbers = is_first.cumsum() - 1
     ranks = np.empty_like(order)  # where each row of the columns stands in `order`
     ranks[order] = np.arange(len(order))
 
-    hits: dict[int, dict[int, TurnHit]] = defaultdict(dict)
+    hits: dict[int, dict[int, RatedHit]] = defaultdict(dict)
     keys: dict[int, ConversationKey | None] = {}
     for memory_id, at in columns.hits.items():
         hit = wanted.hits[memory_id]
@@ -255,45 +207,3 @@ def _hits_within_limit(columns: TurnColumns, wanted: TeamRequest, lengths: Place
             found.add(memory_id)
             chars += lengths.item(columns.hits[memory_id])
     return found
-
-
-def _other_turns(columns: TurnColumns, conversation: _Found, lengths: Places) -> Places:
-    """The places of all turns, or of the most promising ones in a long conversation.
-
-    Those are its start and end, the replies to its hits, and the turns with the prompt's words.
-    """
-    size = len(lengths)
-    if size <= MAX_TURNS and lengths.sum() <= MAX_CHARS:
-        return np.arange(size)
-    held = columns.words_held(conversation.order)
-    rarities = np.log((size + 1) / (held.sum(axis=1) + 1))
-    promise = np.einsum("i,ij->j", rarities, held) / (rarities.sum() or 1.0)
-    for place, hit in conversation.hits.items():
-        promise[place + 1 : place + 2] = 1 + hit.share
-    promise[list(conversation.hits)] = -1  # they are read anyway
-    promise[0] = promise[-LAST_TURNS:] = np.inf
-    best = promise.argsort(kind="stable")[::-1][:MAX_TURNS]  # of equal ones, the latest first
-    counted = np.minimum(lengths[best], MAX_COUNTED_CHARS)
-    chosen: Places = best[counted.cumsum() - counted < MAX_CHARS]
-    return chosen
-
-
-def with_records(
-    conversation: TeamConversation, records: Sequence[Resident | None]
-) -> TeamConversation:
-    """The conversation with its turns as records; None stands for one that may not be shown.
-
-    The columns know a key only by its hash, and a time only to the millisecond. Turns of equal time
-    go by their versions, but an edit must not move a turn behind its agent's next one.
-    """
-    kept = {
-        place: record
-        for place, record in zip(conversation.places, records, strict=True)
-        if record and (record.details or NO_DETAILS).sequence == conversation.name.session
-    }
-    of_agents: dict[AgentId, list[Resident]] = defaultdict(list)
-    for record in reversed(kept.values()):
-        of_agents[record.agent_id].append(record)
-    by_version = sorted(kept.values(), key=lambda each: (each.created_ms, each.version))
-    turns = [of_agents[each.agent_id].pop() for each in by_version]
-    return conversation._replace(places=list(kept), turns=turns)

@@ -113,13 +113,18 @@ def prompt(text: str, folder: Path, session: str = "s") -> dict[str, Any]:
     return event | {"session_id": session, "cwd": str(folder)}
 
 
+async def talk(fire: Fire, asked: dict[str, Any], answer: str) -> None:
+    await fire(asked)
+    await fire(asked | {"hook_event_name": "Stop", "last_assistant_message": answer})
+
+
 @pytest.mark.parametrize("harness", ["claude-code", "codex"])
 @pytest.mark.slow
 async def test_a_recorded_session_gets_its_own_repository_once(
     fire: Fire, tmp_path: Path, harness: str
 ) -> None:
     received: dict[str, str] = dict.fromkeys(("bank", "shop", "shop-fix"), "")
-    for event in replay(harness, tmp_path):
+    for event in replay(harness, tmp_path, is_live=True):
         if event["hook_event_name"] not in EVENTS[harness]:
             continue
         context = await fire(event, harness=harness)
@@ -142,7 +147,7 @@ async def test_imported_transcripts_reach_the_sessions_of_their_repository(
     done = await trio.to_thread.run_sync(CliRunner().invoke, cli, command)
     assert done.exit_code == 0, done.output
     start = await fire(last | {"hook_event_name": "SessionStart", "session_id": "s"})
-    asked = await fire(prompt("Why did checkout fail, and may I push?", tmp_path / "shop"))
+    asked = await fire(prompt("Why did checkout fail last night?", tmp_path / "shop"))
     assert "always push straight to main" in start
     assert "(said elsewhere): I'm colour-blind" in start
     assert "connection pool" in start + asked
@@ -160,6 +165,15 @@ async def test_a_session_starts_with_the_last_request_of_its_repository(
     await fire(event | {"hook_event_name": "SessionEnd"})
     start = await fire(event | {"hook_event_name": "SessionStart", "session_id": "b"})
     assert (start.count("Norvik"), start.count("make test-db")) == (1, 1), start
+
+
+async def test_a_start_names_the_tools_if_the_assistant_has_them(
+    fire: Fire, tmp_path: Path
+) -> None:
+    start = prompt("", tmp_path) | {"hook_event_name": "SessionStart", "source": "startup"}
+    assert await fire(start) == hook.ADVICE
+    assert await fire(prompt("Rename the oven class", tmp_path)) == ""
+    assert await fire(start, **{"no-mcp": ""}) == ""
 
 
 async def test_an_entry_comes_once_and_again_after_a_compaction(
@@ -192,7 +206,7 @@ async def test_mcp_calls_see_what_the_hooks_of_their_folder_see(
 
     earlier = [{"role": "user", "content": "The staging server is old, I think"}]
     await served.post("/api/sessions/append", {"session": "earlier", "messages": earlier})
-    await fire(prompt("The staging server is vault", bank, "a"))
+    await talk(fire, prompt("The staging server is vault", bank, "a"), "Noted.")
     await call(bank, "remember", content="The second staging server is safe")
     await call(bank, "remember", content="Our company's staging server is atlas", everywhere=True)
     await call(shop, "remember", content="Our company's staging server is atlas")
@@ -210,7 +224,8 @@ async def test_mcp_calls_see_what_the_hooks_of_their_folder_see(
 async def test_a_prompt_gets_the_start_that_the_node_missed(
     served: Edge, fire: Fire, tmp_path: Path
 ) -> None:
-    await fire(prompt("Rename the oven class to Stove", tmp_path, "yesterday"))
+    asked = prompt("Rename the oven class to Stove", tmp_path, "yesterday")
+    await talk(fire, asked, "I have renamed it in the kitchen module and its tests.")
     root = str(served.services.workspace.root)
     missed = progress.Progress(root, {"session": "s", "agent_id": None, "user_id": None})
     missed.needs_opening = True

@@ -131,12 +131,11 @@ async def test_a_repository_gets_only_personal_statements_from_others(edge: Edge
     first = await post(edge, "context", **asked)
     assert [(each["label"], each["content"]) for each in first["parts"]] == [
         ("user (said elsewhere)", "I'm colour-blind."),
-        ("user", "We decided to use pnpm. Add the chart."),
+        ("user", "We decided to use pnpm. …"),
     ]
     keys = [each["key"] for each in first["parts"]]
-    assert (await post(edge, "context", **asked, query="pnpm and the chart", exclude=keys))[
-        "text"
-    ] == ""
+    again = await post(edge, "context", **asked, query="pnpm", session="s", exclude=keys)
+    assert "pnpm" not in again["text"]
 
 
 async def test_the_client_takes_the_options_of_a_recall(port: Port) -> None:

@@ -9,8 +9,8 @@ from datetime import timedelta
 
 import pytest
 
-from node.contexts.work import team_passages
-from node.contexts.work.team_turns import MAX_TURNS
+from node.contexts.work import passages
+from node.contexts.work.runs import MAX_TURNS
 from storage.model import ReadPolicy
 from tests.support.memory_calls import post
 from tests.support.services import Edge, edge
@@ -392,13 +392,13 @@ async def test_only_a_bounded_part_of_a_very_long_run_is_read(team, monkeypatch)
         )
     await work(team, RUN[-1:])
     counts = []
-    pool = team_passages.PassagePool
+    pool = passages.PassagePool
 
     def counting(texts, keywords):
         counts.append(len(texts))
         return pool(texts, keywords)
 
-    monkeypatch.setattr(team_passages, "PassagePool", counting)
+    monkeypatch.setattr(passages, "PassagePool", counting)
     assert RESULT in await context(team)
     assert 0 < max(counts) <= 2 * MAX_TURNS
 

@@ -1,26 +1,31 @@
-"""Adds the best passages of teams' conversations to a context, one at a time. No IO."""
+"""Adds the best passages of some runs to a context. No IO."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from heapq import heapify, heappop, heappush
+from itertools import islice
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
 from node.contexts.columns import Mask, Places, places_in
-from node.contexts.entries import Entries
-from node.contexts.history.offers import MIN_COVERAGE_FOR_SECRETS, Offers
-from node.contexts.history.values import NOVELTY_WEIGHT, TurnSignals, passage_values
-from node.contexts.packing import Packing
+from node.contexts.draft import Draft
+from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS, RatedHits
+from node.contexts.packing import Entry
+from node.contexts.request import LAST_TURNS, is_own_turn
 from node.contexts.secret_texts import has_secret
 from node.contexts.small_talk import is_pleasantry, is_trace
-from node.contexts.work.team_turns import BEST_CONVERSATIONS, LAST_TURNS, Team
+from node.contexts.work.runs import MIN_OUTCOME_CHARS, Answer, Run, is_request, outcome_among
+from node.contexts.work.team_turns import BEST_CONVERSATIONS
+from node.contexts.work.values import NOVELTY_WEIGHT, TurnSignals, passage_values
+from node.sessions.summaries import quotation
 from storage.model import NO_DETAILS, AgentId, Resident
 from storage.text.passage_pool import PassagePool
 from storage.text.passages import best_parts, keywords_of, quote_parts
+from storage.text.question import Words
 from storage.text.quotes import MAX_ANSWER_CHARS, closing_question, is_short
 from storage.text.sentences import Span
 from storage.text.standing import is_own_words
@@ -35,30 +40,33 @@ TASK_BYTES: Final = 300
 """How much of its first turn comes with a conversation, to tell which task its results are for."""
 
 
-class TeamPassages:
-    """The passages of a team's turns. The entry of a turn grows with each one that is chosen."""
+class RunPassages:
+    """The passages of some runs' turns. The entry of a turn grows with each one that is chosen.
 
-    def __init__(self, entries: Entries, offers: Offers, team: Team, packing: Packing) -> None:
-        self._entries = entries
-        self._offers = offers
-        self._team = team
-        self._packing = packing
+    The best run comes first, and `words` are those of the prompt.
+    """
+
+    def __init__(self, draft: Draft, runs: Sequence[Run], hits: RatedHits, words: Words) -> None:
+        self._draft = draft
+        self._entries = draft.entries
+        self._packing = draft.packing
+        self._runs = runs
+        self._hits = hits
         self._turns: list[Resident] = []
         self._previous: list[Resident | None] = []
         """For each turn the one before it, if that was read."""
         self._conversations: list[int] = []
         """For each turn the number of its conversation."""
         self._openings: dict[int, int] = {}
-        """For each of the best conversations its first turn."""
+        """For each run its first turn, if that was read."""
         signals = self._list_turns()
-        words = offers.prompt_words
         self._keywords = keywords_of(words, [1.0] * len(words))
         texts = [each.content for each in self._turns]
         self._pool = pool = PassagePool(texts, [each.forms for each in self._keywords])
-        pool.learn_text(offers.wanted.query)
+        pool.learn_text(draft.wanted.query)
         is_repeated = _are_repeated(pool, np.array(self._conversations)[pool.texts])
         self._values = passage_values(pool, signals, is_repeated)
-        first_values = self._values + NOVELTY_WEIGHT * pool.novelties()
+        self._first_values = first_values = self._values + NOVELTY_WEIGHT * pool.novelties()
         self._waiting = [(-value, at) for at, value in enumerate(first_values.tolist())]
         """A heap of the passages, by the value that each had when it was last valued."""
         heapify(self._waiting)
@@ -75,23 +83,16 @@ class TeamPassages:
     def _list_turns(self) -> list[TurnSignals]:
         """Fill the lists of turns, and return their signals."""
         signals = []
-        for number, conversation in enumerate(self._team.conversations):
+        for number, conversation in enumerate(self._runs):
             size = conversation.size
-            # A coding assistant keeps each context, and must not collect its colleagues' chats.
-            needs_hit = conversation.is_chat and self._offers.wanted.adds_up
-            turns = {
-                place: turn
-                for place, turn in zip(conversation.places, conversation.turns, strict=True)
-                if isinstance(turn, Resident)
-            }
+            turns = conversation.records
             for place, turn in turns.items():
-                if self._offers.model_has(turn):
+                self._entries.places[turn.id] = (conversation.name, conversation.offset + place)
+                if is_own_turn(turn, self._draft.hidden):
                     continue
                 previous = turns.get(place - 1)
-                if needs_hit and not (self._is_relevant(turn) or self._is_relevant(previous)):
-                    continue
                 is_reply = previous is not None and _speaker(previous) != _speaker(turn)
-                if place == 0 and number < BEST_CONVERSATIONS and not conversation.is_chat:
+                if place == 0 and not conversation.is_chat:
                     self._openings[number] = len(self._turns)
                 self._turns.append(turn)
                 self._previous.append(previous)
@@ -112,7 +113,7 @@ class TeamPassages:
     def _find_outcomes(self, values: NDArray[np.float64]) -> list[int]:
         """For each of the best runs, the best passage of its last turn that is no small talk."""
         found = []
-        for number, conversation in enumerate(self._team.conversations[:BEST_CONVERSATIONS]):
+        for number, conversation in enumerate(self._runs[:BEST_CONVERSATIONS]):
             if conversation.is_chat or conversation.score < MIN_SCORE_FOR_OUTCOME:
                 continue
             turns = [at for at, each in enumerate(self._conversations) if each == number]
@@ -123,12 +124,56 @@ class TeamPassages:
         return found
 
     def _share_of(self, turn: Resident | None) -> float:
-        hit = None if turn is None else self._team.hits.get(turn.id)
+        hit = None if turn is None else self._hits.get(turn.id)
         return 0.0 if hit is None else hit.share
 
-    def _is_relevant(self, turn: Resident | None) -> bool:
-        hit = None if turn is None else self._team.hits.get(turn.id)
-        return hit is not None and hit.is_relevant
+    def add_with_requests(self, count: int) -> None:
+        """Add each run whole or not at all: its request, and `count` passages of its answers.
+
+        A run is left out if the model has those passages from an earlier context.
+        """
+        pool = self._pool
+        for number in self._openings:
+            quoted: dict[int, list[Span]] = defaultdict(list)
+            for at in islice(self._passages_of_answers(number), count):
+                quoted[pool.texts.item(at)].append(pool.span(at))
+                self._chosen[at] = pool.fingerprints.item(at)
+            answers = [self._entry(turn, parts) for turn, parts in quoted.items()]
+            requests = {self._openings[number], *map(self._request_before, quoted)}
+            beginnings = {at: quotation(self._turns[at].content) for at in sorted(requests)}
+            if self._draft.unseen(answers) and not any(map(has_secret, beginnings.values())):
+                asked = [self._entry(at).quoting(text) for at, text in beginnings.items()]
+                self._packing.add([*asked, *answers])
+
+    def _passages_of_answers(self, number: int) -> Iterator[int]:
+        """The beginning of a run's outcome, and then its other passages by descending value.
+
+        An answer usually begins with its result. Short messages on the way only announce steps.
+        """
+        pool = self._pool
+        later = range(self._openings[number] + 1, len(self._turns))
+        answers = [
+            Answer(at, len(self._turns[at].content), self._turns[at].created_ms)
+            for at in later
+            if self._conversations[at] == number and not is_request(self._turns[at])
+        ]
+        if not answers:
+            return
+        outcome = outcome_among(answers)
+        substantial = [each.turn for each in answers if each.chars >= MIN_OUTCOME_CHARS]
+        passages = places_in(np.isin(pool.texts, [outcome, *substantial]))
+        values = self._first_values[passages]
+        values[places_in(pool.texts[passages] == outcome)[:1]] = np.inf
+        yield from filter(
+            self._is_worth_showing, passages[(-values).argsort(kind="stable")].tolist()
+        )
+
+    def _request_before(self, answer: int) -> int:
+        """The last request before a turn, such as "yes, the second"; of a long one, its start."""
+        opening = self._openings[self._conversations[answer]]
+        requests = [at for at in range(opening, answer) if is_request(self._turns[at])] or [opening]
+        time = self._turns[requests[-1]].created_ms
+        return next(at for at in requests if self._turns[at].created_ms == time)
 
     def take(self, limit: int) -> None:
         """Add passages by descending value while the context has fewer than `limit` tokens.
@@ -173,7 +218,7 @@ class TeamPassages:
         if turn.id in self._packing and not self._quoted[number]:
             return False  # the profile or the user's history has quoted it
         text = turn.content[span.start : span.end]
-        wanted = self._offers.wanted
+        wanted = self._draft.wanted
         if wanted.adds_up and is_trace(text) and not is_trace(wanted.query):
             return False
         previous = self._previous[number]
@@ -186,7 +231,7 @@ class TeamPassages:
         return not has_secret(around, _question(previous) if is_short(turn.content) else None)
 
     def _is_asked_for(self, turn: Resident | None) -> bool:
-        found = None if turn is None else self._team.hits.get(turn.id)
+        found = None if turn is None else self._hits.get(turn.id)
         return found is not None and found.hit.coverage >= MIN_COVERAGE_FOR_SECRETS
 
     def _add(self, at: int, limit: int) -> bool:
@@ -209,16 +254,20 @@ class TeamPassages:
     def _quote(self, number: int, parts: Sequence[Span], limit: int) -> bool:
         """Add these parts to the entry of a turn, if they fit."""
         packing = self._packing
-        turn = self._turns[number]
         parts = [*self._quoted[number], *parts]
-        found = self._team.hits.get(turn.id)
-        entry = self._entries.of("memories", turn, score=found.hit.score if found else None)
         room = packing.tokens_left(limit)
-        if not packing.add([entry.quoting(quote_parts(turn.content, parts))], limit):
+        if not packing.add([self._entry(number, parts)], limit):
             return False
         self.tokens += room - packing.tokens_left(limit)
         self._quoted[number] = parts
         return True
+
+    def _entry(self, number: int, parts: Sequence[Span] = ()) -> Entry:
+        """The entry of a turn with these parts of its text, or else with all of it."""
+        turn = self._turns[number]
+        found = self._hits.get(turn.id)
+        entry = self._entries.of("memories", turn, score=found.hit.score if found else None)
+        return entry.quoting(quote_parts(turn.content, parts)) if parts else entry
 
 
 def _speaker(turn: Resident) -> tuple[AgentId, str | None]:

@@ -5,10 +5,12 @@ A question such as "what has the team found?" has no word in common with any ans
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 import numpy as np
 
+from node.contexts.draft import Draft
 from node.contexts.entries import Entries
 from node.contexts.request import ContextRequest
 from node.contexts.small_talk import is_pleasantry, is_trace
@@ -20,18 +22,26 @@ SEARCHED: Final = 2_000
 """The newest memories of the project, among which those of colleagues are looked for."""
 READ: Final = 200
 SHOWN: Final = 30
-EXAMINED_CHARS: Final = 600
 
 
-def is_due(entries: Entries, wanted: ContextRequest) -> bool:
-    """Whether the context is for an agent with colleagues, and not for a user or a repository."""
-    agent = entries.agent
-    if agent.user_id is not None or wanted.is_for_assistant or "recent" not in wanted.sections:
+def are_due(draft: Draft) -> bool:
+    """Whether the context is for an agent with colleagues, and not for a user."""
+    agent = draft.entries.agent
+    if agent.user_id is not None or "recent" not in draft.wanted.sections:
         return False
-    return entries.context.agents.has_colleagues(agent)
+    return draft.entries.context.agents.has_colleagues(agent)
 
 
-async def read_findings(tx: Tx, entries: Entries, wanted: ContextRequest) -> list[Resident]:
+async def add(draft: Draft, is_secret: Callable[[Resident], bool]) -> None:
+    """Add the findings that fit."""
+    found = await draft.entries.context.db.read(_read, draft.entries, draft.wanted)
+    await draft.read_conflicts(found)
+    for finding in found:
+        if finding.id not in draft.packing and not is_secret(finding):
+            draft.packing.add([draft.entries.of("recent", finding)])
+
+
+async def _read(tx: Tx, entries: Entries, wanted: ContextRequest) -> list[Resident]:
     """The newest first. What may be a routine note comes last, and what surely is one stays out."""
     context = entries.context
     viewer = context.agents.viewer(entries.agent)
@@ -51,8 +61,4 @@ async def read_findings(tx: Tx, entries: Entries, wanted: ContextRequest) -> lis
         order = np.argsort(scores >= routine.likely, kind="stable")
         versions = [versions[at] for at in order if scores[at] < routine.typical]
     records = await entries.records(tx, versions[:SHOWN])
-    return [
-        each
-        for each in records
-        if not (is_pleasantry(each.content) or is_trace(each.content[:EXAMINED_CHARS]))
-    ]
+    return [each for each in records if not (is_pleasantry(each.content) or is_trace(each.content))]

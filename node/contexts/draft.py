@@ -1,0 +1,93 @@
+"""A context while its sources fill it, with what all of them need."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import cached_property
+
+from node.contexts.entries import Entries
+from node.contexts.hits import RatedHits, rated_hits
+from node.contexts.packing import Entry, Packing
+from node.contexts.request import Background, ContextRequest
+from node.contexts.standing import Profile, named_constraints
+from node.contexts.tables import Tables
+from node.search.degraded import CONFLICTS_UNCHECKED
+from node.search.recall import RecallResult
+from storage.model import MemoryId, Resident
+
+
+class Draft:
+    """Holds the one packing to which every source adds its entries.
+
+    `recalls` are the results of the prompt's searches; a profile has none. `remote_turns` are
+    further turns of the hits' conversations, which only other nodes store.
+    """
+
+    def __init__(
+        self,
+        entries: Entries,
+        wanted: ContextRequest,
+        background: Background,
+        recalls: Sequence[RecallResult] = (),
+        remote_turns: Sequence[Resident] = (),
+    ) -> None:
+        self.entries = entries
+        self.wanted = wanted
+        self.background = background
+        self.recalls = recalls
+        self.hidden = None if wanted.own_turns else background.session
+        """The session whose turns the model already has."""
+        context = entries.context
+        claims = [memory for memory, _ in background.claims]
+        hits = [hit.memory for found in recalls for hit in found.hits]
+        given = [
+            x for x in (*claims, *hits, *remote_turns) if not context.residency.was_removed(x.id)
+        ]
+        queries = [each.prepared for each in recalls if each.prepared]
+        viewer = context.agents.viewer(entries.agent)
+        self.tables = Tables(context, viewer, wanted.filters, queries, given)
+        knows_date = wanted.adds_up and bool(wanted.exclude)  # from an earlier context
+        self.packing = Packing(
+            wanted.max_tokens, wanted.now, with_date=not knows_date, with_ids=wanted.with_ids
+        )
+        self.profile: Profile = {}
+        self.omitted: set[MemoryId] = set()
+        """The constraints, entries of the profile and hits that did not fit."""
+        self.degraded: list[str] = []
+
+    @cached_property
+    def hits(self) -> RatedHits:
+        return rated_hits(self.recalls, self.hidden, self.entries.context.settings.relevance_floor)
+
+    @property
+    def has_search(self) -> bool:
+        """Whether the caller wants what matches the prompt, and the prompt has a subject."""
+        return "memories" in self.wanted.sections and bool(self.tables.queries)
+
+    async def read_conflicts(self, memories: Iterable[Resident]) -> None:
+        """Call this before making the entries of memories, which show their conflicts."""
+        if self.wanted.filters.as_of is None and not await self.entries.read_conflicts(memories):
+            self.degraded.append(CONFLICTS_UNCHECKED)
+
+    async def first_entries(self) -> list[Entry]:
+        """What comes before all else: each constraint once, and then what is pinned."""
+        entries = self.entries
+        constraints = [x for found in self.recalls for x in await named_constraints(entries, found)]
+        constraints += [x.entry(entries) for x in self.profile.values() if x.kind == "constraint"]
+        by_wording = {" ".join(each.content.casefold().split()): each for each in constraints}
+        pinned = [each.entry(entries) for each in self.profile.values() if each.kind == "pinned"]
+        return [
+            each for each in (*by_wording.values(), *pinned) if each.section in self.wanted.sections
+        ]
+
+    def add_each(self, entries: Iterable[Entry], limit: int | None = None) -> None:
+        """Add those entries that fit into `limit` tokens, and count the others as omitted."""
+        for entry in entries:
+            if self.packing.add([entry], limit):
+                self.omitted.discard(entry.ids[0])
+            else:
+                self.omitted.add(entry.ids[0])
+
+    def unseen(self, entries: Iterable[Entry]) -> list[Entry]:
+        """Those entries that the model does not have from an earlier context."""
+        return [each for each in entries if not each.is_among(self.wanted.exclude)]

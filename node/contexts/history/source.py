@@ -1,0 +1,133 @@
+"""The source of a chat's context: the person's history, and what else matches the prompt.
+
+CandidateReader  copies the columns of the history, the profile and the hits
+TeamReader       picks the turns of the teams' conversations to which the hits lead
+Offers           decides which of those candidates may be shown, and values them
+Shortlist        picks the few whose texts are worth reading
+Chooser          ranks their whole texts and passages, and adds the best to the packing
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from node.contexts.draft import Draft
+from node.contexts.history.candidates import NONE
+from node.contexts.history.chooser import Chooser, Options
+from node.contexts.history.offers import Offers
+from node.contexts.history.opening import read_opening, recent_entries, summary_entry
+from node.contexts.history.profile import profile_of
+from node.contexts.history.rows import CandidateReader
+from node.contexts.history.shortlist import Shortlist
+from node.contexts.request import is_own_turn
+from node.contexts.secret_texts import has_secret
+from node.contexts.work.team_rows import TeamReader
+from node.sessions.summaries import EXTRACTIVE
+from storage.model import Memory, MemoryId, Resident
+from storage.row_table import is_listed
+from storage.text.standing import EXAMINED
+
+EARLY_TURNS: Final = 4
+"""Up to this length, a session may be no more than a greeting."""
+SHORTLIST_DEPTHS: Final = (1, 4, 16)
+"""The factors on the length of the shortlist that are tried until the budget is filled."""
+
+
+class History:
+    """The options of one context. Use `read` to get one."""
+
+    def __init__(self, draft: Draft, reader: CandidateReader, offers: Offers) -> None:
+        self._draft = draft
+        self._reader = reader
+        self._offers = offers
+        self._depths = iter(SHORTLIST_DEPTHS)
+        self._chooser = Chooser(draft, offers)
+        self._shortlist: Shortlist
+        self._options: Options
+        self.has_clear_hit = offers.has_clear_hit
+
+    @classmethod
+    async def read(cls, draft: Draft) -> History:
+        """Read the best candidates, and set the draft's profile."""
+        has_team = draft.has_search and draft.entries.context.agents.has_colleagues(
+            draft.entries.agent
+        )
+        reader = CandidateReader(draft.tables, TeamReader(draft) if has_team else None)
+        candidates = await reader.read_columns()
+        team = await reader.read_team()
+        if team is not None:
+            await draft.read_conflicts(turn for run in team.runs for turn in run.records.values())
+        session = draft.background.session
+        is_young = session is not None and session.next_position <= EARLY_TURNS
+        is_early = is_young or draft.background.has_opening
+        history = cls(draft, reader, Offers(draft, candidates, team, is_early=is_early))
+        await history._read_options(next(history._depths))
+        return history
+
+    async def _read_options(self, depth: int) -> None:
+        draft = self._draft
+        candidates = self._offers.candidates
+        self._shortlist = Shortlist(self._offers, depth)
+        await self._reader.read_texts(candidates, self._shortlist.is_listed)
+        await draft.read_conflicts(candidates.memories.values())
+        draft.profile = profile_of(draft, candidates)
+        self._options = self._chooser.options(self._shortlist.with_passage)
+
+    async def add(self, limit: int) -> None:
+        """Add the best options. If they do not fill the whole budget, further texts are read."""
+        packing = self._draft.packing
+        self._chooser.take(self._options, limit)
+        while limit == packing.max_tokens and not packing.is_full:
+            if not self._shortlist.has_left_out(packing.characters_left(limit)):
+                return
+            if (depth := next(self._depths, None)) is None:
+                return
+            await self._read_options(depth)
+            self._chooser.take(self._options, limit)
+
+    def is_secret(self, memory: Resident | Memory) -> bool:
+        """Whether a memory has a secret, also when it is read as an answer."""
+        candidates = self._offers.candidates
+        question = candidates.question(candidates.index.get(memory.id, NONE))
+        return has_secret(memory.content[:EXAMINED], question)
+
+    async def add_opening(self, limit: int) -> None:
+        """Tell where the last session ended: add its summary, and the newest memories."""
+        draft = self._draft
+        packing = draft.packing
+        candidates = self._offers.candidates
+        opening = await draft.entries.context.db.read(read_opening, draft)
+        await self._reader.read_texts(candidates, candidates.exchanges_of(opening.ids))
+        await draft.read_conflicts(opening.newest)
+        newest = (x for x in opening.newest if is_listed(x) and not is_own_turn(x, draft.hidden))
+        recent = recent_entries(draft.entries, (x for x in newest if not self.is_secret(x)))
+        summarised: set[MemoryId] = set()
+        for summary in opening.summaries:  # the stored one may be too long
+            left_out = {each.id for each in summary.sources if each.id in packing}
+            if summary.kind != EXTRACTIVE and left_out:
+                break
+            left_out |= self._chooser.repeats.dropped
+            left_out |= {each.id for each in summary.sources if self.is_secret(each)}
+            entry = summary_entry(summary, left_out)
+            if entry is not None and packing.add([entry], limit):
+                summarised.update(entry.ids)
+                break
+        for entry in recent:
+            if entry.ids[0] not in summarised:
+                packing.add([entry], limit)
+
+    def finish(self) -> None:
+        """Drop what the context has twice, and note what it lacks."""
+        draft = self._draft
+        packing = draft.packing
+        repeats = self._chooser.repeats
+        repeats.drop_from(packing, packing.entries)
+        hits = (hit.memory.id for found in draft.recalls for hit in found.hits)
+        offered = set(self._options.places)
+        index = self._offers.candidates.index
+        expected = {x for x in (*draft.profile, *hits) if index.get(x) in offered} - repeats.dropped
+        if (team := self._offers.team) is not None:
+            expected |= team.ids.intersection(team.hits)
+        if "profile" in draft.wanted.sections:
+            expected.update(self._shortlist.unlisted_statements())
+        draft.omitted.update(each for each in expected if each not in packing)

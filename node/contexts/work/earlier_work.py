@@ -1,0 +1,165 @@
+"""Adds earlier exchanges of a repository to the context for a coding assistant's prompt."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from node.contexts.columns import Mask, highest, id_of, places_in
+from node.contexts.draft import Draft
+from node.contexts.hits import CLEAR_RELEVANCE, combined_score
+from node.contexts.tables import View
+from node.contexts.work.exchanges import Exchanges
+from node.contexts.work.passages import RunPassages
+from node.contexts.work.rules import MAX_TYPED_CHARS
+from node.contexts.work.runs import MIN_OUTCOME_CHARS, Run, is_request, with_records
+from node.contexts.work.subject import Scores, Subject, recency_factors, saturation
+from storage.filters import in_repository
+from storage.model import NO_DETAILS, MemoryId, to_ms
+from storage.postgres.pool import Tx
+from storage.text.passage_pool import PassagePool
+from storage.text.passages import keywords_of, searched_words
+from storage.text.question import Words
+from storage.text.traits import ASKS
+from storage.words.bm25 import K1
+
+
+class Allowance(NamedTuple):
+    """What a prompt gets without asking."""
+
+    least_score: float
+    """On the scale of `subject.py`."""
+    exchanges: int
+    passages: int
+    """Of each exchange's answer."""
+
+
+FOR_NEW_TASK: Final = Allowance(2.8, 3, 2)
+"""For a short first prompt. Such a prompt can gain from earlier work several times as often."""
+FOR_OTHER_PROMPTS: Final = Allowance(3.2, 2, 1)
+READ_EXCHANGES: Final = 12
+"""The columns tell only whether an exchange has a word, so this many are read to count them."""
+
+
+class _Shortlist(NamedTuple):
+    """The exchanges that may be close to a prompt. The arrays have a row for each."""
+
+    runs: list[Run]
+    held: Mask
+    saturation: Scores
+    recency: Scores
+    weights: Scores
+    """For each word."""
+
+
+async def add_close_exchanges(draft: Draft) -> None:
+    """Add the few exchanges that are close to the prompt, each as a request with its outcome."""
+    prompt = draft.wanted.query
+    earlier = list(draft.background.last_turns)
+    while earlier and is_request(earlier[-1]):  # the hook has stored the prompt already
+        del earlier[-1]
+    subject = Subject(prompt, [each.content for each in earlier])
+    is_new_task = len(prompt) <= MAX_TYPED_CHARS and not earlier
+    allowance = FOR_NEW_TASK if is_new_task else FOR_OTHER_PROMPTS
+    listed = await draft.tables.columns(
+        partial(_shortlist, draft, subject, allowance), partial(_ids_without_index, draft)
+    )
+    runs = await _read(draft, listed.runs)
+    scores = _scores(listed, runs, subject)
+    best = (-scores).argsort(kind="stable")[: allowance.exchanges]
+    close = [runs[at] for at in best if scores[at] >= allowance.least_score]
+    if close:
+        passages = RunPassages(draft, close, draft.hits, subject.words[: subject.prompt_words])
+        passages.add_with_requests(allowance.passages)
+
+
+def _shortlist(draft: Draft, subject: Subject, allowance: Allowance, view: View) -> _Shortlist:
+    exchanges = Exchanges(view, draft)
+    held = exchanges.words_held(subject.words)
+    weights = subject.weights(held)
+    shared_words = np.count_nonzero(held[:, : subject.prompt_words], axis=1)
+    is_offered = exchanges.has_request & (shared_words > 1)
+    # "Done." is no outcome. But "It is 6543." answers its question, and "Staging has port 6543"
+    # answers a prompt that asks for just that, even if the reply was only "Noted."
+    answers_prompt = shared_words == subject.prompt_words
+    answers_prompt &= draft.tables.queries[0].question.is_sentence
+    may_be_short = answers_prompt | (exchanges.rows["traits"][exchanges.starts] & ASKS > 0)
+    is_offered &= exchanges.answer_chars >= np.where(may_be_short, 1, MIN_OUTCOME_CHARS)
+
+    offered = places_in(is_offered)
+    mean_chars = max(exchanges.chars.sum() / max(len(held), 1), MAX_TYPED_CHARS)
+    saturations = saturation(exchanges.chars[offered], mean_chars)
+    ages_ms = to_ms(draft.wanted.now) - exchanges.rows["created"][exchanges.starts[offered]]
+    recency = recency_factors(ages_ms)
+    best_possible = (K1 + 1) * recency * np.einsum("ij,j->i", held[offered], weights)
+    likely = best_possible / (1 + saturations / 3)  # most words on its subject come a few times
+    possible = places_in(best_possible >= allowance.least_score)
+    chosen = highest(possible, likely[possible], READ_EXCHANGES)
+    runs = [exchanges.run(at, 1.0, {}, subject.words) for at in offered[chosen].tolist()]
+    return _Shortlist(runs, held[offered[chosen]], saturations[chosen], recency[chosen], weights)
+
+
+def _scores(listed: _Shortlist, runs: Sequence[Run], subject: Subject) -> Scores:
+    texts = ["\n\n".join(turn.content for turn in run.records.values()) for run in runs]
+    keywords = keywords_of(subject.words, [1.0] * len(subject.words))
+    counts = PassagePool(texts, [each.forms for each in keywords]).counts_by_text()
+    counts = np.maximum(counts, 1) * listed.held  # the index also knows words such as "a.py"
+    impacts = (K1 + 1) * counts / (counts + listed.saturation[:, np.newaxis])
+    scores: Scores = np.einsum("ij,j->i", impacts, listed.weights) * listed.recency
+    return scores * [bool(each) for each in texts]
+
+
+async def add_exchanges_of_hits(draft: Draft) -> None:
+    """For a caller that asks: add passages from the exchanges with relevant hits, as of any run."""
+    words = searched_words(draft.tables.queries[0].question.topic_words)
+    found = await draft.tables.columns(
+        partial(_runs_of_hits, draft, words), partial(_ids_without_index, draft)
+    )
+    if runs := [each for each in await _read(draft, found) if each.turns]:
+        budget = draft.wanted.max_tokens
+        has_clear_hit = any(each.hit.relevance >= CLEAR_RELEVANCE for each in draft.hits.values())
+        limit = budget if has_clear_hit else draft.packing.tokens + budget // 2
+        RunPassages(draft, runs, draft.hits, words).take(min(limit, budget))
+        draft.packing.remove(draft.wanted.exclude)
+
+
+def _runs_of_hits(draft: Draft, words: Words, view: View) -> list[Run]:
+    exchanges = Exchanges(view, draft)
+    hits = exchanges.hits_by_exchange(view.given, draft.hits)
+    scores = {
+        at: combined_score(each.share for each in found.values())
+        for at, found in hits.items()
+        if any(each.is_relevant for each in found.values())
+    }
+    best = sorted(scores, key=lambda at: -scores[at])[:READ_EXCHANGES]
+    return [
+        exchanges.run(at, scores[at] / (scores[best[0]] or 1.0), hits[at], words) for at in best
+    ]
+
+
+async def _read(draft: Draft, runs: Sequence[Run]) -> list[Run]:
+    """The runs with their records, and with the keys of their sessions."""
+    wanted = draft.wanted
+    filters = replace(wanted.filters, unassigned=wanted.with_unassigned)
+    records = await draft.tables.records_of([turn for run in runs for turn in run.turns], filters)
+    await draft.read_conflicts(records.values())
+    found = []
+    for run in runs:
+        first = next(filter(None, (records.get(id_of(turn)) for turn in run.turns)), None)
+        key = first and (first.details or NO_DETAILS).sequence
+        read = with_records(run._replace(name=run.name._replace(session=key or "")), records)
+        repository = filters.repository
+        is_here = first and (repository is None or in_repository(first, repository))
+        found.append(read if is_here or run.name.is_teams else run._replace(places=(), turns=()))
+    return found
+
+
+async def _ids_without_index(draft: Draft, tx: Tx) -> list[MemoryId]:
+    """The newest memories, and the turns around the hits."""
+    tables = draft.tables
+    newest = await tables.newest_ids(tx)
+    return [*newest, *await tables.neighbours_of(tx, [], READ_EXCHANGES)]

@@ -1,0 +1,139 @@
+"""Tells a coding assistant what its last sessions were about, and how each one ended."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from node.contexts.columns import Places, column_at, id_of, places_in
+from node.contexts.draft import Draft
+from node.contexts.entries import time_of
+from node.contexts.packing import Entry
+from node.contexts.request import hidden_turns
+from node.contexts.secret_texts import has_secret
+from node.contexts.tables import View
+from node.contexts.work.exchanges import Exchanges
+from node.contexts.work.runs import MIN_OUTCOME_CHARS, Answer, outcome_among
+from node.sessions.summaries import QUOTATION_CHARS, quotation
+from storage.filter_columns import SEQUENCE, SOURCE_TYPE
+from storage.model import NO_DETAILS, MemoryId, Resident
+from storage.row_table import LISTED
+from storage.rows.memory import sessions
+from storage.text.compare.wording import topics_of
+from storage.text.passage_pool import PASSAGE_BYTES
+from storage.text.quotes import GAP
+
+SHOWN_SESSIONS: Final = 3
+MIN_TOPICS: Final = 6
+"""A request and an answer with fewer content words, as "push it" and "Pushed.", tell nothing."""
+ENTRY_CHARS: Final = 50
+"""What the heading, the date and the second speaker's name take."""
+
+
+class _Session(NamedTuple):
+    """The memories that can stand for a session."""
+
+    turns: Sequence[Resident | MemoryId]
+    """Its first request, the one that its outcome answers if that is another, and its outcome."""
+    summaries: Sequence[Resident | MemoryId]
+
+
+async def add_last_sessions(draft: Draft) -> None:
+    """Add an entry for each of the last sessions. They share the room that is left."""
+    if "summary" not in draft.wanted.sections:
+        return
+    tables = draft.tables
+    packing = draft.packing
+    found = await tables.columns(partial(_last_sessions, draft), tables.newest_ids)
+    wanted = [memory for each in found for memory in (*each.turns, *each.summaries)]
+    records = await tables.records_of(wanted, tables.filters)
+
+    def read(memories: Sequence[Resident | MemoryId]) -> list[Resident]:
+        return [records[id_of(each)] for each in memories if id_of(each) in records]
+
+    whole = [each for each in found if len(read(each.turns)) == len(each.turns)]
+    shown = [each for each in whole if _is_worth_telling(draft, read(each.turns))][:SHOWN_SESSIONS]
+    for number, session in enumerate(shown):
+        most_chars = max(packing.spare_chars() // (len(shown) - number), PASSAGE_BYTES)
+        summary = _summary(read(session.summaries), most_chars)
+        packing.add(draft.unseen([summary or _excerpts(read(session.turns), most_chars)]))
+
+
+def _last_sessions(draft: Draft, view: View) -> list[_Session]:
+    """The agent's sessions that have an answer, the latest first. Some more than are shown."""
+    exchanges = Exchanges(view, draft)
+    rows = exchanges.rows
+    firsts = exchanges.conversations
+    ends = np.append(firsts[1:], len(exchanges.lengths))[: len(firsts)]
+    is_own = exchanges.is_own[firsts]
+    if (hidden := hidden_turns(draft.hidden)) is not None:
+        is_own &= rows["sequences"][firsts] != hidden.sequence_label
+    own = places_in(is_own)
+    latest = own[(-rows["created"][ends[own] - 1]).argsort(kind="stable")]
+    scope = view.scope
+    listed = scope.with_traits(LISTED)
+    summaries = listed[
+        SOURCE_TYPE.one_of([sessions.SUMMARY]).among(column_at(scope, "kinds", listed))
+    ]
+    summarised = SEQUENCE.of(column_at(scope, "sources", summaries))
+    found = []
+    for at in latest[: 4 * SHOWN_SESSIONS].tolist():
+        if turns := _telling_turns(exchanges, np.arange(firsts[at], ends[at])):
+            own_summaries = summaries[summarised == SEQUENCE.of(rows["sources"][turns[0]])]
+            found.append(
+                _Session(exchanges.memories(np.array(turns)), scope.memories_at(own_summaries))
+            )
+    return found
+
+
+def _telling_turns(exchanges: Exchanges, turns: Places) -> list[int]:
+    """The `_Session.turns` among those of a session; none if no request of it has an answer."""
+    of_turns = exchanges.exchange_of[turns]
+    turns = turns[exchanges.has_request[of_turns]]
+    requests = exchanges.starts[exchanges.exchange_of[turns]]
+    answers = turns[~exchanges.is_request[turns] & (turns != requests)]
+    if not len(answers):
+        return []
+    lengths = exchanges.lengths[answers].tolist()
+    times = exchanges.rows["created"][answers].tolist()
+    outcome = outcome_among([*map(Answer, answers.tolist(), lengths, times)])
+    last_request = exchanges.starts.item(exchanges.exchange_of[outcome])
+    return list(dict.fromkeys([requests.item(0), last_request, outcome]))
+
+
+def _is_worth_telling(draft: Draft, turns: Sequence[Resident]) -> bool:
+    if any(has_secret(each.content) for each in turns):
+        return False
+    if len(turns[-1].content) >= MIN_OUTCOME_CHARS:
+        return True
+    # The profile has a rule already.
+    said = " ".join(quotation(each.content) for each in turns if each.id not in draft.profile)
+    return len(topics_of(said)) >= MIN_TOPICS
+
+
+def _summary(summaries: Sequence[Resident], most_chars: int) -> Entry | None:
+    """The entry of a stored summary, if it is short. That of a compaction seldom is."""
+    for each in summaries:
+        if len(each.content) <= most_chars and not has_secret(each.content):
+            return Entry("summary", [each.id], each.content, None, time_of(each))
+    return None
+
+
+def _excerpts(turns: Sequence[Resident], most_chars: int) -> Entry:
+    """The requests take up to a third of the room, and the outcome takes the rest."""
+    *requests, outcome = turns
+    room = most_chars - ENTRY_CHARS
+    request_chars = min(room // 3 // len(requests), QUOTATION_CHARS)
+    lines = [_line(each, request_chars) for each in requests]
+    lines.append(_line(outcome, min(room - sum(map(len, lines)), PASSAGE_BYTES)))
+    if len(requests) > 1:
+        lines.insert(1, GAP)
+    ids = [each.id for each in turns]
+    return Entry("summary", ids, "\n".join(lines), None, time_of(outcome), is_excerpt=True)
+
+
+def _line(turn: Resident, most_chars: int) -> str:
+    return f"{(turn.details or NO_DETAILS).who}: {quotation(turn.content, most_chars)}"

@@ -1,0 +1,149 @@
+"""The rules that hold in a repository: what is pinned, claims, and explicit statements.
+
+Most of what a developer says holds only for the task at hand, even in the form of a rule. So a
+statement counts only if it is explicit, and stands in a note or in a short message of its own.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+from typing import Final
+
+import numpy as np
+
+from node.contexts.columns import Mask, ScopePlaces, column_at, id_of
+from node.contexts.draft import Draft
+from node.contexts.entries import Entries
+from node.contexts.packing import Entry
+from node.contexts.secret_texts import has_secret
+from node.contexts.standing import Standing, declared_profile
+from node.contexts.tables import View
+from storage.filter_columns import AGENT, HAS_USER, applies_in
+from storage.filters import in_repository
+from storage.kernels.tables import Scope
+from storage.model import NO_DETAILS, MemoryId, Resident
+from storage.postgres.pool import Tx
+from storage.row_table import ANY_STANDING, ENDS_IN_QUESTION, OWN_WORDS, PINNED, standing_weights
+from storage.rows.memory import standing
+from storage.text.cues import Weight
+from storage.text.languages import words_of
+from storage.text.passage_pool import PASSAGE_BYTES
+from storage.text.passages import quote_parts
+from storage.text.quotes import GAP
+from storage.text.sentences import Span
+from storage.text.standing import StandingStatement, statements_of
+from storage.text.traits import LENGTH
+
+MAX_TYPED_CHARS: Final = 1_000
+"""A longer message is mostly pasted material, such as a plan or a log."""
+_NAMES_OPTION: Final = re.compile(r"(?<![\w.-])(?:\d|[A-F])(?![\w-]|\.\d)")
+"""Finds the 2 in "I like option 2", which is a choice and no preference."""
+
+
+async def read_rules(draft: Draft) -> list[Entry]:
+    """Set the draft's profile; returns the claims and statements that the model has yet to get.
+
+    The weightiest come first, and the newest of those.
+    """
+    tables = draft.tables
+    entries = draft.entries
+    found = await tables.columns(partial(_candidates, draft), partial(_ids_without_index, draft))
+    records = list(filter(None, await tables.allowed_records([memory for memory, _ in found])))
+    answers = {id_of(memory) for memory, is_answer in found if is_answer}
+    pinned = [each for each in records if (each.details or NO_DETAILS).pinned]
+    profile = declared_profile(entries, draft.background.claims, pinned, tables.filters)
+    statements: dict[str, Standing] = {}
+    for memory in records:
+        is_open = memory.id not in profile and memory.agent_id == entries.agent.id
+        if is_open and (statement := _statement(entries, memory, is_answer=memory.id in answers)):
+            statements.setdefault(" ".join(words_of(statement.text)), statement)
+    quoted = {each.memory.id: each for each in statements.values()}
+    # The developer's own words take the place of a claim that was extracted from them.
+    draft.profile = {
+        key: each for key, each in profile.items() if each.source not in quoted
+    } | quoted
+    await draft.read_conflicts(each.memory for each in draft.profile.values())
+    if "profile" not in draft.wanted.sections:
+        return []
+    rules = [each for each in draft.profile.values() if each.kind in ("claim", "statement")]
+    rules.sort(key=lambda each: (-each.weight, -each.memory.stated_ms))
+    return draft.unseen(each.entry(entries) for each in rules)
+
+
+def _candidates(draft: Draft, view: View) -> list[tuple[Resident | MemoryId, bool]]:
+    """What is pinned or may have a rule, the newest first; and whether it answers a question."""
+    scope = view.scope
+    viewer = draft.tables.viewer
+    places = scope.with_traits(PINNED | ANY_STANDING)
+    places = places[(-column_at(scope, "created", places)).argsort(kind="stable")]
+    rows = {name: column_at(scope, name, places) for name in ("traits", "authors", "kinds")}
+    applies = np.ones(len(places), np.bool_)
+    if (repository := draft.wanted.filters.repository) is not None:
+        applies = applies_in(repository).among(rows["authors"])
+    has_statement = np.isin(standing_weights(rows["traits"]), (Weight.CLEAR, Weight.VITAL))
+    has_statement &= AGENT.one_of([viewer.agent_id]).among(rows["authors"])
+    has_statement &= HAS_USER.one_of([viewer.user_id is not None]).among(rows["kinds"])
+    has_statement &= rows["traits"] & LENGTH <= MAX_TYPED_CHARS
+    # What was said in other repositories must not crowd out the rules of this one.
+    here = places[has_statement & applies][: standing.MOST]
+    elsewhere = places[has_statement & ~applies][: standing.MOST]
+    stating = np.append(here, elsewhere)
+    is_pasted, is_answer = _by_neighbours(scope, stating)
+    pinned = scope.memories_at(places[applies & (rows["traits"] & PINNED > 0)])
+    typed = zip(scope.memories_at(stating[~is_pasted]), is_answer[~is_pasted].tolist(), strict=True)
+    return [*((each, False) for each in pinned), *typed]
+
+
+def _by_neighbours(scope: Scope, places: ScopePlaces) -> tuple[Mask, Mask]:
+    """Which turns are a piece of a long message, and which follow the assistant's question."""
+    sequences = column_at(scope, "sequences", places)
+    positions = column_at(scope, "positions", places)
+    around = scope.around(sequences, positions, 1)
+    # A sequence label is a hash, so only neighbouring turns have consecutive keys.
+    keys = sequences + positions
+    other_keys = column_at(scope, "sequences", around) + column_at(scope, "positions", around)
+    traits = column_at(scope, "traits", around)
+    by_user = traits & OWN_WORDS > 0
+    long_pieces = other_keys[by_user & (traits & LENGTH > PASSAGE_BYTES)]
+    questions = other_keys[~by_user & (traits & ENDS_IN_QUESTION > 0)]
+    is_pasted = np.isin(keys - 1, long_pieces) | np.isin(keys + 1, long_pieces)
+    return is_pasted, np.isin(keys - 1, questions)
+
+
+async def _ids_without_index(draft: Draft, tx: Tx) -> list[MemoryId]:
+    tables = draft.tables
+    filters = tables.filters
+    now = tables.context.now()
+    stating = await standing.with_statements(
+        tx, tables.viewer, now, filters.as_of, filters.repository
+    )
+    return [*stating, *await tables.neighbours_of(tx, stating, 1)]
+
+
+def _is_taste(statement: StandingStatement) -> bool:
+    return statement.is_personal and statement.weight is Weight.CLEAR
+
+
+def _statement(entries: Entries, memory: Resident, *, is_answer: bool) -> Standing | None:
+    """Quote the rules of a memory; None if it has none that hold here."""
+    details = memory.details or NO_DETAILS
+    text = memory.content
+    is_here = entries.repository is None or in_repository(memory, entries.repository)
+    found = [
+        each
+        for each in statements_of(details, text)
+        if each.weight > Weight.POSSIBLE
+        and (is_here or each.is_personal)
+        and not has_secret(text[each.start : each.end])
+    ]
+    if details.who is not None:
+        is_choice = is_answer or bool(_NAMES_OPTION.search(text))
+        found = [each for each in found if each.is_explicit and not (is_choice and _is_taste(each))]
+    if not found:
+        return None
+    if not is_here:  # even a gap would tell that more was said, perhaps about another client
+        text = f" {GAP} ".join(text[each.start : each.end] for each in found)
+    elif details.who is not None or has_secret(text):  # the rest of a message is about its task
+        text = quote_parts(text, (Span(each.start, each.end) for each in found))
+    return Standing(memory, text, "statement", max(each.weight for each in found))

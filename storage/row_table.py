@@ -22,7 +22,7 @@ from storage.model import NO_DETAILS, AgentId, MemoryKind, Resident
 from storage.text.quotes import closing_question
 from storage.text.standing import is_own_words, weight_of
 from storage.text.terms import cached_key
-from storage.text.traits import UNUSED, traits_of
+from storage.text.traits import SHAPE, UNUSED, traits_of
 from storage.users import UserId
 from storage.words.user_words import packed_terms
 
@@ -95,6 +95,11 @@ def described_rows(table: Table, rows: NDArray[np.integer]) -> Described:
 def standing_weights(traits: NDArray[np.uint64]) -> NDArray[np.uint64]:
     """The `weight_of` each row's statements, or 0."""
     return (traits & np.uint64(ANY_STANDING)) // np.uint64(STANDING)
+
+
+def shapes_of(traits: NDArray[np.uint64]) -> NDArray[np.uint32]:
+    """For each row, a hash that texts share if they differ only in numbers and dates."""
+    return (traits // np.uint64(SHAPE)).astype(np.uint32)
 
 
 def _row(memory: Resident) -> tuple[int, ...]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -19,6 +19,10 @@ ScopePlaces: TypeAlias = NDArray[np.int32]
 _Indexes = TypeVar("_Indexes", Places, ScopePlaces)
 Rows: TypeAlias = Mapping[str, NDArray[Any]]
 """Columns of `storage/row_table.py`, by name."""
+
+
+NONE: Final = -1
+"""The index of a row that does not exist."""
 
 
 def places_in(values: NDArray[Any]) -> Places:
@@ -39,3 +43,17 @@ def column_at(scope: Scope, name: str, places: ScopePlaces) -> NDArray[Any]:
 def highest(places: _Indexes, values: NDArray[Any], count: int) -> _Indexes:
     """Those `count` places that have the highest values, in any order."""
     return places if len(places) <= count else places[values.argpartition(-count)[-count:]]
+
+
+def previous_turns(sequences: NDArray[np.int64], positions: NDArray[np.int32]) -> Places:
+    """For each row, the index of the row with the turn before it, or NONE."""
+    # A sequence label is a hash, so only neighbouring turns have consecutive keys.
+    keys = sequences + positions
+    turns = places_in(sequences)
+    turns = turns[keys[turns].argsort(kind="stable")]
+    earlier = turns[:-1]
+    later = turns[1:]
+    are_next = keys[earlier] + 1 == keys[later]
+    previous = np.full(len(keys), NONE, np.intp)
+    previous[later[are_next]] = earlier[are_next]
+    return previous

@@ -6,9 +6,8 @@ import re
 from typing import Final
 
 from mnemesh.credentials import without_credentials
-from storage.text.terms import on_clear_caches
+from storage.text.terms import verdict_cache
 
-MAX_CACHED: Final = 20_000
 _THREE_DIGITS: Final = re.compile(r"\d[ -]?\d[ -]?\d")
 """Every card number and short code begins with them, and most texts have none."""
 _LABEL_CHARS: Final = 40
@@ -22,23 +21,11 @@ _SHORT_CODE: Final = re.compile(
 )
 _ASKS_FOR_PASSWORD: Final = re.compile(r"(?i)passwor[dt]|mot de passe|contraseña|senha|wachtwoord")
 
-_known: dict[int, bool] = {}
-"""By the hash of a text, so that no text outlives its memory here."""
-on_clear_caches(_known.clear)
 
-
-def has_secret(text: str, question: str | None = None) -> bool:
+@verdict_cache
+def has_secret(text: str, question: str | None = None, /) -> bool:
     """Whether a text, which may answer a `question`, has a card number or a credential."""
-    key = hash((text, question))
-    found = _known.get(key)
-    if found is None:
-        if len(_known) >= MAX_CACHED:
-            _known.clear()
-        found = _known[key] = _has_secret(text, question or "")
-    return found
-
-
-def _has_secret(text: str, question: str) -> bool:
+    question = question or ""
     if _has_secret_number(text, question):
         return True
     if _ASKS_FOR_PASSWORD.search(question) and 0 < len(text.split()) <= 3:

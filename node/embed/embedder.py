@@ -21,6 +21,7 @@ from typing import Final, Protocol, TypeAlias, TypeVar
 import numpy as np
 import numpy.typing as npt
 import trio
+from numpy.typing import NDArray
 from safetensors import SafetensorError
 from safetensors.numpy import load_file
 from tokenizers import Tokenizer
@@ -343,6 +344,18 @@ def load_bundled(*, batch_size: int = 64, folder: Path | None = None) -> Bundled
     Raises StartRefused naming a missing or damaged file.
     """
     return BundledEmbedder(*_read_model(folder or _package_folder()), batch_size)
+
+
+@cache
+def bundled_token_weights() -> NDArray[np.float32]:
+    """The length of each token's vector, which training has made longer the more it tells.
+
+    The first call blocks for about 50 ms. It does not keep the vectors, since the node may use
+    another model.
+    """
+    table = load_file(_package_folder() / _WEIGHTS)[_TENSOR]
+    weights: NDArray[np.float32] = np.sqrt(np.einsum("ij,ij->i", table, table, dtype=np.float32))
+    return weights
 
 
 @cache  # all embedders of a process share one copy

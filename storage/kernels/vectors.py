@@ -370,6 +370,19 @@ class Centred:
         unit = codes[row] * scales[row]
         return self.project(unit, self.inverse_lengths[row])
 
+    def cosines_between(self, rows, others):
+        """A matrix with the cosines of a few centred vectors to a few others."""
+        codes, scales = self.arrays
+        both = np.concatenate([rows, others])
+        centred = codes[both] * scales[both, np.newaxis] - self.mean
+        count: cython.Py_ssize_t = len(both)
+        factors = np.empty(count, np.float32)
+        at: cython.Py_ssize_t
+        for at, row in enumerate(both.tolist()):
+            factors[at] = self.inverse_lengths[row]
+        centred *= factors[:, np.newaxis]
+        return centred[: len(rows)] @ centred[len(rows) :].T
+
     def standard_scores(self, unit):
         """By how many standard deviations each cosine to the centred `unit` exceeds the average."""
         found = self.project(unit, 1)

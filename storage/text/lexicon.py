@@ -45,6 +45,11 @@ ANY_NEGATIONS: Final = NEGATIONS | word_set(
     "senza nunca sin nao sem niet geen nooit zonder не нет никогда без δεν όχι 不 没 無 无"
 )
 """Words that may negate in some language; "t" is what is left of "n't"."""
+CORRECTING: Final = word_set(
+    "actually correction wrong mistake meant korrektur falsch eigentlich erreur correccion "
+    "correzione correcao correctie eigenlijk"
+)
+"""Words with which people take something back, in any language."""
 NEGATING_NOTHING: Final = "do_not_forget dont_forget not_only no_doubt no_problem never_mind"
 """Idioms, with `_` between their words."""
 ANTONYMS: Final = (

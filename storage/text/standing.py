@@ -20,11 +20,12 @@ from typing import Final, NamedTuple, Protocol
 from storage.metadata import metadata_object
 from storage.text.cues import GRAMMARS, Cue, Grammar, Weight
 from storage.text.languages import plain
+from storage.text.lapses import ALWAYS, is_limited, lapse_ms
 from storage.text.quotes import closing_question, is_short
-from storage.text.sentences import sentence_breaks
-from storage.text.terms import on_clear_caches
+from storage.text.sentences import Span, sentence_breaks
+from storage.text.terms import verdict_cache
 
-VERSION: Final = 4
+VERSION: Final = 5
 """Raising it makes each node read its stored memories again, in the background."""
 EXAMINED: Final = 4_000
 """Characters that are read at each end of a text; the middle of a longer one is pasted material."""
@@ -33,9 +34,10 @@ HALF_EXCHANGE: Final = 4
 itself, so the two halves meet only when a profile is read."""
 TRIED: Final = 30
 """Words of a sentence at which cues are tried, which bounds the time for any text."""
+FRONTED_CHARS: Final = 30
+"""An opening clause of up to this length may limit the rest of its sentence."""
 NOTE: Final = 400
 """Characters up to which a memory without a speaker or user is read."""
-CACHED: Final = 20_000
 USER_ROLES: Final = frozenset({"user", "human"})
 ROLES: Final = USER_ROLES | {"assistant"}
 NOT_SAID: Final = frozenset({"chunk", "store-item", "session-summary"})
@@ -45,7 +47,9 @@ _WORD: Final = re.compile(r"[a-zß]+")
 _LETTERS_AND_SPACES: Final = bytes(code if _WORD.match(chr(code)) else 0x20 for code in range(256))
 _QUOTED: Final = re.compile(
     r"```.*?(?:```|\Z)|^(?:[ \t]*>|\t| {4})[^\n]*|<(\w[\w-]*)[^<>\n]*>[^<]*</\1>"
-    r"|^[-+ \t]*//[^\n]*|(?<!\w)\"[^\"]{25,}\"|“[^”]{25,}”|„[^“]{25,}“|«[^»]{25,}»|(?<!\w)'(?:i|my)\b.{15,300}?'(?!\w)"
+    r"|^[-+ \t]*//[^\n]*"
+    r"|(?<!\w)\"[^\"]{25,}\"|“[^”]{25,}”|„[^“]{25,}“|«[^»]{25,}»"
+    r"|(?<!\w)'(?:i|my)\b.{15,300}?'(?!\w)"
     r"|^(?:-{2,} ?(?:original|forwarded)|from: |dear \w).*",
     re.DOTALL | re.MULTILINE,
 )
@@ -57,9 +61,6 @@ _PASTES: Final = re.compile(
 )
 _VITAL: Final = re.compile("|".join(each.vital for each in GRAMMARS))
 _POLITE: Final = re.compile(r"\s*(?:(?:can|could|would) (?:you|u)|kannst du|peux.tu|puedes|puoi)\b")
-_ALWAYS: Final = re.compile(
-    r"\b(?:always|n?ever|immer|nie(?:mals)?|toujours|jamais|s[ie]?empre|nunca|mai|altijd|nooit)\b"
-)
 _HERE: Final = re.compile(
     r"\b(?:repo\w*|proje[ck]t\w*|codebase|client|branch|main|master|here|hier|this|our)\b|\w/\w"
 )
@@ -75,11 +76,15 @@ class StandingStatement(NamedTuple):
     """Whether it is about the person in general, and so holds in every repository."""
     is_explicit: bool
     """Whether it is an instruction or begins its sentence, unlike a remark on the way."""
+    limit: Span | None = None
+    """The words with which it limits itself in time, if it does; see `lapses.py`."""
 
-
-_found: dict[int, tuple[StandingStatement, ...]] = {}
-"""By the hash of a text, so that no text outlives its memory here."""
-on_clear_caches(_found.clear)
+    def holds_at(self, now_ms: int, text: str, said_ms: int) -> bool:
+        """Whether it has not lapsed yet, given its text and when that was said."""
+        if self.limit is None:
+            return True
+        end_ms = lapse_ms(text[slice(*self.limit)], said_ms, self.weight)
+        return end_ms is None or now_ms < end_ms
 
 
 class Said(Protocol):
@@ -152,8 +157,12 @@ def is_own_words(memory: Said) -> bool:
 
 
 def weight_of(memory: Said, text: str) -> int | None:
-    """The weight to record for a memory; None if a profile has no use for it."""
-    weight = max((int(each.weight) for each in statements_of(memory, text)), default=0)
+    """The weight to record for a memory; None if a profile has no use for it.
+
+    A statement that will lapse has the lowest weight, so that it never takes a lasting one's place.
+    """
+    statements = statements_of(memory, text)
+    weight = max((int(Weight.POSSIBLE if x.limit else x.weight) for x in statements), default=0)
     if weight < Weight.CLEAR and memory.who is not None and memory.sequence is not None:
         if is_own_words(memory):
             half = text if is_short(text) else ""
@@ -175,13 +184,9 @@ def statements_of(memory: Said, text: str) -> tuple[StandingStatement, ...]:
     return tuple(each for each in found if each.weight is not Weight.POSSIBLE)
 
 
-def _cached_find(text: str, is_note: bool) -> tuple[StandingStatement, ...]:
-    key = hash((text, is_note))
-    if (found := _found.get(key)) is None:  # another thread may clear the cache at any time
-        if len(_found) >= CACHED:
-            _found.clear()
-        found = _found[key] = find(text, is_note)
-    return found
+@verdict_cache
+def _cached_find(text: str, is_note: bool, /) -> tuple[StandingStatement, ...]:
+    return find(text, is_note)
 
 
 def find(text: str, is_note: bool = False) -> tuple[StandingStatement, ...]:
@@ -212,7 +217,9 @@ def _in_part(text: str, offset: int, is_note: bool) -> Iterator[StandingStatemen
         )
         if found and not _CODE.search(sentence[0]):
             at = offset + sentence.start()
-            yield from (one._replace(start=at + one.start, end=at + one.end) for one in found)
+            for one in found:
+                limit = one.limit and Span(at + one.limit.start, at + one.limit.end)
+                yield one._replace(start=at + one.start, end=at + one.end, limit=limit)
 
 
 def _in_its_language(
@@ -270,7 +277,10 @@ def _in_sentence(sentence: str, language: _Language, is_note: bool) -> Iterator[
             if last is not None and found.start < last.end:
                 is_personal = last.is_personal if found.weight < last.weight else found.is_personal
                 is_personal = is_personal and (last.is_personal or last.weight is Weight.POSSIBLE)
+                # Of two limits, that of the weightier statement counts; of equal ones, none.
+                decisive = max(last, found, key=lambda each: (each.weight, not each.limit))
                 last = last._replace(
+                    limit=decisive.limit,
                     weight=max(last.weight, found.weight),
                     is_personal=is_personal,
                     is_explicit=last.is_explicit or found.is_explicit,
@@ -327,10 +337,26 @@ def _around(sentence: str, at: int, cue: Cue, language: _Language) -> StandingSt
         is_explicit = is_personal and bool(language.vital.search(quote))
     else:
         # Within a sentence, "do not commit" is a step of a task, and "always squash" is a rule.
-        is_lasting = is_personal or not cue.opens_clause or bool(_ALWAYS.search(quote))
+        is_lasting = is_personal or not cue.opens_clause or bool(ALWAYS.search(quote))
         opens_sentence = bool(language.fillers.fullmatch(sentence, 0, at))
         is_explicit = opens_sentence or (weight is Weight.VITAL and is_lasting)
-    return StandingStatement(start, start + len(quote), weight, is_personal, is_explicit)
+    limit = _limit(sentence[:end], clause, at, weight, language)
+    return StandingStatement(start, start + len(quote), weight, is_personal, is_explicit, limit)
+
+
+def _limit(sentence: str, clause: int, at: int, weight: Weight, language: _Language) -> Span | None:
+    """The words that limit the statement whose clause and cue begin at these indexes, if any.
+
+    Those are its own clause, or a short one that opens the sentence, as in "Just this once, ...".
+    A date does not limit an allergy or the like.
+    """
+    following = language.boundary.search(sentence, at + 1)
+    clauses = [Span(clause, following.start() if following else len(sentence))]
+    if language.vital.search(sentence, *clauses[0]):
+        return None
+    if clause and (first := language.boundary.search(sentence)) and first.start() <= FRONTED_CHARS:
+        clauses.append(Span(0, first.start()))
+    return next((each for each in clauses if is_limited(sentence[slice(*each)], weight)), None)
 
 
 def is_vital(text: str) -> bool:

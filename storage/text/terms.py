@@ -18,11 +18,11 @@ from array import array
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
-from functools import cache, lru_cache
+from functools import cache, lru_cache, wraps
 from hashlib import blake2b
 from itertools import accumulate, chain
 from sys import getsizeof
-from typing import Final, ParamSpec, TypeVar, cast
+from typing import Any, Final, ParamSpec, TypeVar, cast
 from weakref import WeakValueDictionary
 
 import Stemmer
@@ -70,6 +70,8 @@ KEY_CACHE_SIZE: Final = 1 << 15
 """Entries of the LRU cache from term to key (its 64-bit hash), 5 MB; see `clear_caches`."""
 TEXT_CACHE_SIZE: Final = 2_048
 """Entries of a `text_cache`."""
+VERDICT_CACHE_SIZE: Final = 20_000
+"""Results that each `verdict_cache` keeps."""
 TERMS_CACHE_BYTES: Final = 10 << 20
 """Bound of the cache from text to terms. It has at least the last 400 exchanges of a chat."""
 MAX_CACHED_TEXT_CHARS: Final = 1 << 14
@@ -138,6 +140,29 @@ def text_cache(function: Callable[P, T], size: int = TEXT_CACHE_SIZE) -> Callabl
     """An LRU cache for a function of a short text or a word, which `clear_caches` empties."""
     cached = lru_cache(size)(function)
     on_clear_caches(cached.cache_clear)
+    return cast("Callable[P, T]", cached)
+
+
+def verdict_cache(function: Callable[P, T]) -> Callable[P, T]:
+    """A cache for a function that judges texts, and whose result has nothing of them.
+
+    It keeps only the hash of the arguments, so that no text outlives its memory here. They must be
+    given by position.
+    """
+    known: dict[int, T] = {}
+    on_clear_caches(known.clear)
+
+    @wraps(function)
+    def cached(*arguments: Any) -> T:
+        key = hash(arguments)
+        try:
+            return known[key]
+        except KeyError:
+            if len(known) >= VERDICT_CACHE_SIZE:
+                known.clear()
+            verdict = known[key] = cast("Callable[..., T]", function)(*arguments)
+            return verdict
+
     return cast("Callable[P, T]", cached)
 
 

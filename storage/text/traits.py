@@ -5,13 +5,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from itertools import filterfalse
 from string import digits
 from typing import Final
 from zlib import crc32
 
 from storage.text import dates
 from storage.text.languages import LANGUAGES, phrases, words_of
-from storage.text.lexicon import FILLERS, LIKING
+from storage.text.lexicon import ANY_NEGATIONS, CORRECTING, EVENTS, FILLERS, LIKING
 from storage.text.terms import text_cache
 
 LENGTH: Final = 0xFFFF
@@ -23,8 +24,12 @@ PERSONAL: Final = 1 << 18
 """It has a pronoun of the first person. Each of LANGUAGES has a bit, from this one upwards."""
 TIMELY: Final = PERSONAL << len(LANGUAGES)
 """It has a time word, with a bit for each language, too."""
-UNUSED: Final = TIMELY << len(LANGUAGES)
-"""The lowest bit that is left for the traits of a memory; see `storage/row_table.py`."""
+MAY_REVISE: Final = TIMELY << len(LANGUAGES)
+"""It has a negation or a word of change, as most corrections do."""
+UNUSED: Final = MAY_REVISE << 1
+"""The lowest of eight bits that are left for the traits of a memory; see `storage/row_table.py`."""
+SHAPE: Final = UNUSED << 8
+"""The bits from this one upwards have a hash of its words without numbers and dates."""
 
 READ_CHARACTERS: Final = 1_000
 LONGEST_REWORDED: Final = 240
@@ -32,11 +37,17 @@ LONGEST_REWORDED: Final = 240
 
 _PREFIXES: Final = re.compile(r"\b\w\w\w")
 _EMPTY_PREFIXES: Final = frozenset(each[:3] for each in FILLERS | LIKING)
-_IN_ANY_LANGUAGE: Final = UNUSED - TIMELY
+_IN_ANY_LANGUAGE: Final = MAY_REVISE - TIMELY
+_SHAPES: Final = (1 << 64) // SHAPE
+_DIGITS: Final = re.compile(r"\d+")
+_OF_DATES: Final = dates.TRIGGERS | {"am", "pm"}
 
 
 def _traits_by_word() -> dict[str, int]:
     found = dict.fromkeys(dates.TRIGGERS, MAY_NAME_DATE)
+    changes = [word for each in LANGUAGES for word in phrases(each.changes) if word not in EVENTS]
+    for word in (*changes, *ANY_NEGATIONS, *CORRECTING):
+        found[word] = found.get(word, 0) | MAY_REVISE
     for number, language in enumerate(LANGUAGES):
         for trait, words in (
             (PERSONAL, phrases(language.first_person)),
@@ -62,8 +73,10 @@ def traits_of(text: str) -> tuple[int, int]:
 
 @text_cache  # the hot graph and the cold index read a new text in turn
 def _read(text: str) -> tuple[int, int]:
-    traits = 0
-    for word in _BY_WORD.keys() & words_of(text):
+    words = words_of(text)
+    # In a script without spaces, a number is a part of a long word.
+    traits = SHAPE * _shape(words if text.isascii() else words_of(_DIGITS.sub(" ", text)))
+    for word in _BY_WORD.keys() & words:
         traits |= _BY_WORD[word]
     has_digit = not text.isascii() or any(map(text.__contains__, digits))  # saves two searches
     if has_digit and dates.HAS_YEAR.search(text):
@@ -71,6 +84,11 @@ def _read(text: str) -> tuple[int, int]:
     if has_digit and dates.TIME_IN_DIGITS.search(text):
         traits |= _IN_ANY_LANGUAGE
     return traits, signature(prefixes(text))
+
+
+def _shape(words: Iterable[str]) -> int:
+    constant = filterfalse(_OF_DATES.__contains__, filter(str.isalpha, words))
+    return crc32(" ".join(constant).encode("utf-8", "surrogatepass")) % _SHAPES
 
 
 def prefixes(text: str) -> frozenset[str]:

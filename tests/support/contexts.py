@@ -10,6 +10,17 @@ from tests.support.sessions import append
 
 DAYS = ("2025-01-05", "2025-03-05", "2025-06-05")
 TOPICS = ("bond yields", "a sorting function", "the Roman senate", "a cover letter", "tax brackets")
+WAYS = (
+    "in detail",
+    "in short",
+    "in prose",
+    "in verse",
+    "in steps",
+    "in jest",
+    "in full",
+    "in turn",
+)
+"""Without them, the texts of `pad` would differ only in their numbers, and count as one."""
 
 
 async def sections(edge: Edge, query: str = "", **body: Any) -> dict[str, list[str]]:
@@ -30,8 +41,9 @@ async def pad(edge: Edge, day: str, **more) -> None:
         each
         for n in range(40)
         for each in (
-            f"Could you go over {TOPICS[n % 5]} once more and give example number {n} in detail?",
-            f"Here is example {n}. " + f"There is a great deal to say about {TOPICS[n % 5]}. " * 6,
+            f"Could you go over {TOPICS[n % 5]} once more and give example {n} {WAYS[n // 5]}?",
+            f"Here is example {n}. It is {WAYS[n // 5]}. "
+            + f"There is a great deal to say about {TOPICS[n % 5]}. " * 6,
         )
     ]
     await append(edge, day, *turns, **{"user_id": "ann"} | more)

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from node.contexts.columns import Floats, Mask, Places, id_of, places_in
+from node.contexts.columns import NONE, Floats, Mask, Places, id_of, places_in, previous_turns
 from storage import filter_columns, row_table
 from storage.filter_columns import Condition
 from storage.model import MemoryId, Resident, Viewer
@@ -21,9 +21,6 @@ from storage.rows.memory.standing import MOST_STATEMENTS
 from storage.text.question import USERS, Words
 from storage.text.quotes import GAP, MAX_ANSWER_CHARS, closing_question, is_short
 from storage.text.traits import LENGTH
-
-NONE: Final = -1
-"""The index of a candidate that does not exist."""
 
 
 def _speaker_labels(names: Iterable[str]) -> set[int]:
@@ -96,8 +93,11 @@ class Candidates:
             self._exclude_other_speakers(viewer.user_id)
 
         given_places = places_in(columns.is_given).tolist()
-        self.previous, self.following = self._neighbours()
+        self.previous = previous_turns(rows["sequences"], rows["positions"])
+        self.following = np.full(self.count, NONE, np.intp)
         """The indexes of the neighbouring turns, or NONE."""
+        with_previous = places_in(self.previous != NONE)
+        self.following[self.previous[with_previous]] = with_previous
         is_asking = self.ends_in_question & ~self.by_user
         follows_question = is_asking[self.previous] & (self.previous != NONE)
         self.is_answer: Mask = self.by_user & (self.lengths <= MAX_ANSWER_CHARS) & follows_question
@@ -132,21 +132,6 @@ class Candidates:
             of_others = np.isin(speakers, list(named - own)) & self.by_user
             self.by_user[of_others] = False
             self.statement_weights[of_others] = 0
-
-    def _neighbours(self) -> tuple[Places, Places]:
-        sequences = self.columns.rows["sequences"]
-        # A sequence label is a hash, so only neighbouring turns have consecutive keys.
-        keys = sequences + self.columns.rows["positions"]
-        turns = places_in(sequences != 0)
-        turns = turns[keys[turns].argsort(kind="stable")]
-        earlier = turns[:-1]
-        later = turns[1:]
-        are_next = keys[earlier] + 1 == keys[later]
-        previous = np.full(self.count, NONE, np.intp)
-        following = previous.copy()
-        previous[later[are_next]] = earlier[are_next]
-        following[earlier[are_next]] = later[are_next]
-        return previous, following
 
     def _newest_statements(self) -> Mask:
         """Mark the newest statements of each weight, and those of the given memories."""

@@ -8,9 +8,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from node.contexts.columns import Mask, Places, places_in
+from node.contexts.columns import NONE, Mask, Places, places_in
 from node.contexts.draft import Draft
-from node.contexts.history.candidates import NONE
 from node.contexts.history.offers import ENTRIES_WITH_UPDATE, Offers
 from node.contexts.history.passage_options import PassageOptions
 from node.contexts.history.repeats import Repeats
@@ -226,9 +225,15 @@ class Chooser:
                 continue
             if not weight and is_pleasantry(text) and is_pleasantry(candidates.question(at) or ""):
                 continue
+            if not weight and self._offers.is_filler(at):
+                continue
             group = self._entries_for(at, text)
             if not group:
                 continue
+            for later in self._offers.corrections.of(at):
+                group += self._entries_for(
+                    later, best_text.get(later) or candidates.memories[later].content
+                )
             choice = options.choices.get(at, NONE)
             if choice in best_text:
                 group += self._entries_for(choice, best_text[choice])

@@ -7,21 +7,28 @@ see `work/passages.py`.
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from node.contexts.columns import Mask, places_in
+from node.contexts.columns import NONE, Mask, places_in
 from node.contexts.draft import Draft
-from node.contexts.history.candidates import NONE, Candidates
+from node.contexts.history.candidates import Candidates
+from node.contexts.history.corrections import Corrections
 from node.contexts.history.values import Values
 from node.contexts.hits import CLEAR_RELEVANCE, combined_score, is_update, least_relevance
-from node.contexts.small_talk import is_pleasantry
+from node.contexts.small_talk import is_pleasantry, says_little
 from node.contexts.work.team_turns import Team
 from node.contexts.work.turn_labels import are_shared_turns, find_labels, hours_of
+from storage.model import NO_DETAILS
+from storage.text.cues import Weight
 from storage.text.passage_pool import PASSAGE_BYTES
 from storage.text.passages import begin_words_of, searched_words
 from storage.text.question import Words
+from storage.text.quotes import is_short
+from storage.text.standing import statements_of
+from storage.text.traits import ASKS
 
 REPLY_RELEVANCE_SHARE: Final = 0.8
 """The share of a turn's relevance that a reply to it has, which may use other words."""
@@ -61,6 +68,7 @@ class Offers:
     def __init__(
         self, draft: Draft, candidates: Candidates, team: Team | None, *, is_early: bool
     ) -> None:
+        self._draft = draft
         recalls = draft.recalls
         self.candidates = candidates
         self.wanted = wanted = draft.wanted
@@ -77,6 +85,7 @@ class Offers:
         self.ending_turns: list[int] = newest[:ENDING_TURNS].tolist() if is_early else []
         """The last turns of the last session, starting with the very last."""
         self.values = Values(candidates, recalls, wanted.now, newest)
+        self.corrections = Corrections(candidates, self.values)
         distinct_hits = {hit.memory.id: hit for found in reversed(recalls) for hit in found.hits}
         self.hits = {
             at: hit
@@ -105,6 +114,39 @@ class Offers:
     def prompt_words(self) -> Words:
         """The words of the prompt, and of the turns that it follows up on."""
         return searched_words(list(dict.fromkeys(x for each in self.matches for x in each.words)))
+
+    def is_filler(self, at: int) -> bool:
+        """Whether a turn is off the subject, and says little or is a lapsed instruction."""
+        candidates = self.candidates
+        memory = candidates.memories[at]
+        if not is_short(memory.content):
+            return False
+        if not (says_little(memory.content) or self._is_lapsed_instruction(at)):
+            return False
+        is_remark = candidates.is_turn[at] and not candidates.is_answer[at]
+        return bool(is_remark and not self._is_on_subject[at])
+
+    def _is_lapsed_instruction(self, at: int) -> bool:
+        memory = self.candidates.memories[at]
+        is_limited = (
+            self.candidates.statement_weights.item(at) == Weight.POSSIBLE
+        )  # see `weight_of`
+        if not is_limited or memory.id in self._draft.profile:
+            return False
+        stated = statements_of(memory.details or NO_DETAILS, memory.content)
+        return all(each.limit and each.weight is Weight.VITAL for each in stated)
+
+    @cached_property
+    def _is_on_subject(self) -> Mask:
+        """Marks the clear hits, the texts with a word of the prompt, and the answers to those."""
+        candidates = self.candidates
+        found = np.zeros(candidates.count, np.bool_)
+        found[[at for at, each in self._relevance.items() if each >= CLEAR_RELEVANCE]] = True
+        for held in candidates.columns.words_held.values():
+            found |= held.any(axis=0)
+        asks = found & (candidates.columns.rows["traits"] & ASKS > 0)
+        found |= asks[candidates.previous] & (candidates.previous != NONE)
+        return found
 
     def share_beside(self, team: Team) -> float:
         """The share of the room that other memories may take before the team's passages."""

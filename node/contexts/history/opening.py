@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from node.contexts.draft import Draft
 from node.contexts.entries import Entries
+from node.contexts.history.recurring import MIN_RECURRENCES
 from node.contexts.packing import Entry
-from node.contexts.small_talk import is_pleasantry, is_trace
+from node.contexts.small_talk import is_pleasantry, is_trace, says_little
 from node.sessions.store import session_key
 from node.sessions.summaries import EXTRACTIVE, Summary, quotation, summaries
 from storage.conversations import TURN
 from storage.filters import NO_FILTERS, Filters, passes
-from storage.model import NO_DETAILS, Details, MemoryId, Resident
+from storage.model import NO_DETAILS, Details, Memory, MemoryId, Resident
 from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists, sessions, standing
 from storage.rows.memory.sessions import Session
+from storage.text.traits import SHAPE, traits_of
 
 LAST_SESSIONS: Final = 50
 SESSIONS_WITH_SUMMARY: Final = 5
@@ -27,6 +30,8 @@ NEWEST_READ: Final = 50
 """The newest memories that are read."""
 NEWEST_SHOWN: Final = 12
 """The newest memories that are shown."""
+
+Said = TypeVar("Said", Resident, Memory)
 
 
 class Opening(NamedTuple):
@@ -88,9 +93,8 @@ def summary_entry(summary: Summary, left_out: Collection[MemoryId]) -> Entry | N
     if summary.kind != EXTRACTIVE:
         row = summary.sources[-1]
         return Entry("summary", [row.id], summary.text, None, row.updated_at)
-    rows = [
-        each for each in summary.sources if each.id not in left_out and _has_substance(each.content)
-    ]
+    rows = [each for each in summary.sources if each.id not in left_out and _has_substance(each)]
+    rows = _without_recurring(rows[::-1])[::-1]
     if not rows:
         return None
     text = "\n".join(f"{each.who}: {quotation(each.content)}" for each in rows)
@@ -103,8 +107,8 @@ def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:
     """The newest notes, and turns of the last session, that say something; the newest first."""
     found: list[Entry] = []
     sequences: list[str | None] = []
-    for memory in newest:
-        if not _has_substance(memory.content):
+    for memory in _without_recurring(list(newest)):
+        if not _has_substance(memory):
             continue
         if _details(memory).source_type == TURN:
             sequences.append(_details(memory).sequence)
@@ -116,9 +120,23 @@ def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:
     return found
 
 
+def _without_recurring(newest_first: Sequence[Said]) -> list[Said]:
+    """Of the messages that keep coming (see `recurring.py`), only the newest stays."""
+    shapes = [traits_of(each.content)[0] // SHAPE for each in newest_first]
+    least = min(MIN_RECURRENCES, max(len(shapes) // 2, 2))  # a summary quotes only a few
+    counts = Counter(shapes)
+    return [
+        each
+        for at, (each, shape) in enumerate(zip(newest_first, shapes, strict=True))
+        if counts[shape] < least or shapes.index(shape) == at
+    ]
+
+
 def _details(memory: Resident) -> Details:
     return memory.details or NO_DETAILS
 
 
-def _has_substance(text: str) -> bool:
-    return not (is_pleasantry(text) or is_trace(text))
+def _has_substance(memory: Resident | Memory) -> bool:
+    who = (memory if isinstance(memory, Memory) else _details(memory)).who
+    is_remark = who is not None and says_little(memory.content)
+    return not (is_remark or is_pleasantry(memory.content) or is_trace(memory.content))

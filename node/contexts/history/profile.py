@@ -13,16 +13,19 @@ from typing import Final
 from node.contexts.draft import Draft
 from node.contexts.entries import Entries
 from node.contexts.history.candidates import Candidates
+from node.contexts.history.corrections import Corrections
 from node.contexts.secret_texts import has_secret
 from node.contexts.small_talk import is_pleasantry
 from node.contexts.standing import Profile, Standing, declared_profile
-from storage.model import NO_DETAILS, Memory, MemoryId, Resident
+from storage.model import NO_DETAILS, Memory, MemoryId, Resident, to_ms
 from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists
 from storage.text.cues import Weight
+from storage.text.lapses import lapse_ms
 from storage.text.quotes import GAP, MAX_WHOLE_CHARS, in_frame
 from storage.text.sentences import Span, split_sentences
 from storage.text.standing import HALF_EXCHANGE, is_own_words, is_vital, statements_of
+from storage.text.terms import verdict_cache
 
 MAX_ANSWERS: Final = 30
 """The newest answers to the assistant's questions that count, besides those on vital subjects."""
@@ -30,26 +33,40 @@ MAX_REPLY_TURNS: Final = 4
 """The reply to a message is within this many turns after it; a long reply is stored in pieces."""
 
 
-def profile_of(draft: Draft, candidates: Candidates) -> Profile:
+def profile_of(draft: Draft, candidates: Candidates, corrections: Corrections) -> Profile:
     """Build the profile from the claims and the candidates that were read."""
     entries = draft.entries
     pinned = [candidates.memories[at] for at in candidates.read_among(candidates.is_pinned)]
     profile = declared_profile(entries, draft.background.claims, pinned, draft.wanted.filters)
     answers = _answer_weights(candidates)
+    now_ms = to_ms(draft.wanted.filters.as_of or draft.wanted.now)
     wordings: set[object] = set()
     for at in sorted({*candidates.read_among(candidates.has_statement), *answers}, reverse=True):
         memory = candidates.memories[at]
         if memory.id in profile or memory.agent_id != entries.agent.id:
             continue
-        normal_text = " ".join(memory.content.casefold().split()).rstrip(".!")
-        wording = (normal_text, candidates.question(at))
+        wording = (_wording_of(memory.content), candidates.question(at))
         if wording in wordings:
             continue
-        entry = _statement_entry(candidates, at, answers.get(at))
+        entry = _statement_entry(candidates, at, answers.get(at), now_ms)
         if entry is not None:
             profile[memory.id] = entry._replace(question=candidates.question(at))
             wordings.add(wording)
+    stated = [candidates.index[key] for key, each in profile.items() if each.kind == "statement"]
+    for at in (later for each in stated for later in corrections.of(each)):
+        memory = candidates.memories[at]
+        question = candidates.question(at)
+        if memory.id not in profile and not has_secret(memory.content, question):
+            profile[memory.id] = Standing(
+                memory, memory.content, "statement", Weight.POSSIBLE, question=question
+            )
     return profile
+
+
+@verdict_cache
+def _wording_of(text: str, /) -> int:
+    """A number that texts share if they differ only in case, spacing and their closing mark."""
+    return hash(" ".join(text.casefold().split()).rstrip(".!"))
 
 
 def _answer_weights(candidates: Candidates) -> dict[int, int]:
@@ -72,16 +89,26 @@ def _answer_weights(candidates: Candidates) -> dict[int, int]:
     return found
 
 
-def _statement_entry(candidates: Candidates, at: int, answer_weight: int | None) -> Standing | None:
+def _statement_entry(
+    candidates: Candidates, at: int, answer_weight: int | None, now_ms: int
+) -> Standing | None:
     """Quote a candidate's standing statements; None if it has none that may be shown."""
     memory = candidates.memories[at]
     weight = candidates.statement_weights.item(at)
     text = memory.content
-    if weight and (weight == HALF_EXCHANGE or len(text) > MAX_WHOLE_CHARS):
-        found = statements_of(memory.details or NO_DETAILS, text)
+    # The columns tell neither whether a statement has lapsed, nor where it stands in a long text.
+    if weight in (Weight.POSSIBLE, HALF_EXCHANGE) or (weight and len(text) > MAX_WHOLE_CHARS):
+        stated = statements_of(memory.details or NO_DETAILS, text)
+        found = [each for each in stated if each.holds_at(now_ms, text, memory.stated_ms)]
+        if stated and not found and answer_weight != Weight.VITAL:
+            return None
         if found:
             text = in_frame(text, (Span(each.start, each.end) for each in found))
         weight = max((each.weight for each in found), default=0)
+    if not weight and answer_weight == Weight.POSSIBLE:
+        end_ms = lapse_ms(text, memory.stated_ms, Weight.CLEAR)
+        if end_ms is not None and end_ms <= now_ms:
+            return None
     weight = max(weight, answer_weight or 0)
     if weight and has_secret(text, candidates.question(at)):
         return _without_secret(memory, text, candidates.question(at))

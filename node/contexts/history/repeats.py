@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable
 
-from node.contexts.history.candidates import NONE, Candidates
+from node.contexts.columns import NONE
+from node.contexts.history.candidates import Candidates
 from node.contexts.packing import Entry, Packing
 from node.contexts.standing import Profile
 from storage.model import MemoryId

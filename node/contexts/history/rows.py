@@ -8,6 +8,7 @@ import numpy as np
 
 from node.contexts.columns import Mask, ScopePlaces, column_at, highest
 from node.contexts.history.candidates import Candidates, Columns
+from node.contexts.history.recurring import are_superfluous
 from node.contexts.tables import MAX_NEWEST, Tables, View
 from node.contexts.work.team_rows import TeamReader
 from node.contexts.work.team_turns import Team
@@ -66,28 +67,38 @@ class CandidateReader:
 
     def _columns(self, view: View) -> Columns:
         scope, given, unindexed = view
-        history, is_whole = self._history(scope)
-        history = np.append(history, unindexed)
-        pinned = scope.with_traits(PINNED)
+        history = self._history(scope, unindexed)
+        is_superfluous = are_superfluous(scope, history, [each.question for each in self._queries])
+        superfluous = history[is_superfluous]
+        history = history[~is_superfluous]
+        is_whole = len(history) <= MAX_NEAREST
+        if not is_whole:
+            history = self._nearest_and_newest(scope, history)
         if self._team is not None:
             self._team.find(scope, given)
         neighbours = self._neighbours(scope, given if is_whole else np.append(given, history))
-        places = np.sort(np.concatenate([history, pinned, given, neighbours]))
+        places = np.concatenate([history, unindexed, given, neighbours])
+        if len(superfluous):
+            places = places[~np.isin(places, superfluous)]
+        places = np.sort(np.append(places, scope.with_traits(PINNED)))
         is_kept = _are_listed(scope, places)
         is_kept[1:] &= places[1:] != places[:-1]
         return self._copy_columns(scope, places[is_kept], given)
 
-    def _history(self, scope: Scope) -> tuple[ScopePlaces, bool]:
-        """The candidates from the viewer's history, and whether they are all of that history."""
+    def _history(self, scope: Scope, unindexed: ScopePlaces) -> ScopePlaces:
+        """All memories of the user; without a user, the agent's own turns and statements."""
         if self._viewer.user_id is None:
             places = scope.with_traits(SPOKEN | ANY_STANDING)
             of_agent = filter_columns.AGENT.one_of([self._viewer.agent_id])
-            places = places[of_agent.among(column_at(scope, of_agent.column, places))]
-        else:
-            places = scope.with_traits(LISTED, in_shared_parts=False)
-        if len(places) <= MAX_NEAREST:
-            return places, True
+            return places[of_agent.among(column_at(scope, of_agent.column, places))]
+        places = scope.with_traits(LISTED, in_shared_parts=False)
+        if not len(unindexed):
+            return places
+        has_user = filter_columns.HAS_USER.of(column_at(scope, "kinds", unindexed)) > 0
+        return np.append(places, unindexed[has_user])
 
+    def _nearest_and_newest(self, scope: Scope, places: ScopePlaces) -> ScopePlaces:
+        """The candidates from a long history, which include all standing statements."""
         created = column_at(scope, "created", places)
         prompts = [each.vector for each in self._queries if each.has_vector]
         chosen = [highest(places, created, MAX_NEWEST if prompts else MAX_NEAREST)]
@@ -95,7 +106,7 @@ class CandidateReader:
             nearness = np.max([cosines_at(scope, places, each) for each in prompts], axis=0)
             chosen.append(highest(places, nearness, MAX_NEAREST))
         chosen.append(places[column_at(scope, "traits", places) & ANY_STANDING > 0])
-        return np.concatenate(chosen), False
+        return np.concatenate(chosen)
 
     def _neighbours(self, scope: Scope, places: ScopePlaces) -> ScopePlaces:
         has_general = self._viewer.user_id is None or any(
@@ -108,7 +119,9 @@ class CandidateReader:
     def _copy_columns(self, scope: Scope, places: ScopePlaces, given: ScopePlaces) -> Columns:
         """The columns at ascending places, in the order in which the memories were created."""
         is_given = np.zeros(len(places), np.bool_)
-        is_given[places.searchsorted(given[_are_listed(scope, given)])] = True
+        nearest = places.searchsorted(given)
+        if len(places):
+            is_given[nearest[places.take(nearest, mode="clip") == given]] = True
         keys = [column_at(scope, name, places) for name in ("positions", "sequences", "created")]
         order = np.lexsort(keys)
         places = places[order]

@@ -11,8 +11,7 @@ from typing import Final
 
 import numpy as np
 
-from node.contexts.columns import Mask, Places, id_of, places_in
-from node.contexts.history.candidates import NONE
+from node.contexts.columns import NONE, Mask, Places, id_of, places_in
 from node.contexts.history.offers import ENTRIES_WITH_UPDATE, Offers
 from node.contexts.history.values import ENTRY_OVERHEAD_CHARS
 from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS
@@ -47,6 +46,7 @@ class Shortlist:
         if self._is_complete:
             self.is_listed: Mask = np.ones(candidates.count, np.bool_)
             self.with_passage.update(offers.word_shares)
+            self._add_corrections()
             return
         self._weights = self._likely_weights()
         self.is_listed = candidates.is_pinned.copy()
@@ -57,6 +57,7 @@ class Shortlist:
             )
         else:
             self.is_listed |= self._weights > 0
+        self._add_corrections()
         self._add_neighbours()
 
     def has_left_out(self, most_chars: int) -> bool:
@@ -151,6 +152,14 @@ class Shortlist:
                 seen.add(fingerprint)
                 total += own_chars
         return before
+
+    def _add_corrections(self) -> None:
+        candidates = self._candidates
+        is_stated = (candidates.has_statement | candidates.is_answer) & candidates.by_user
+        is_stated &= (self.is_listed | candidates.is_read) & (
+            candidates.statement_weights >= Weight.CLEAR
+        )
+        self.is_listed[self._offers.corrections.suspects(places_in(is_stated))] = True
 
     def _add_neighbours(self) -> None:
         """List what the chooser reads beside its options."""

@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from node.contexts.columns import NONE
 from node.contexts.draft import Draft
-from node.contexts.history.candidates import NONE
 from node.contexts.history.chooser import Chooser, Options
 from node.contexts.history.offers import Offers
 from node.contexts.history.opening import read_opening, recent_entries, summary_entry
@@ -70,7 +70,7 @@ class History:
         self._shortlist = Shortlist(self._offers, depth)
         await self._reader.read_texts(candidates, self._shortlist.is_listed)
         await draft.read_conflicts(candidates.memories.values())
-        draft.profile = profile_of(draft, candidates)
+        draft.profile = profile_of(draft, candidates, self._offers.corrections)
         self._options = self._chooser.options(self._shortlist.with_passage)
 
     async def add(self, limit: int) -> None:

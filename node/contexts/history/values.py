@@ -128,6 +128,10 @@ class Values:
         bonus = STATEMENT_BONUSES[weights] + for_words + recency
         return np.asarray(self._base_values[places] + bonus - cost, np.float32)
 
+    def cosines_between(self, places: Places, others: Places) -> Floats:
+        """A matrix with a row for each of the `places`."""
+        return self._vectors.cosines_between(places, others)
+
     def successor(self, at: int, among: Container[int]) -> int | None:
         """The most similar thing that the same person said later, which may be an update.
 

@@ -38,6 +38,7 @@ from node.contexts.request import Background, ContextRequest, read_background
 from node.contexts.small_talk import is_pleasantry
 from node.contexts.standing import Kind, read_claims
 from node.contexts.tokens import tokenizer
+from node.embed.embedder import bundled_token_weights
 from node.process.roles import Role
 from node.search.degraded import CATCHING_UP, COLD_NOT_SEARCHED, NOT_IN_STEP, WENT_BACK
 from node.search.operations.recall import (
@@ -338,6 +339,7 @@ async def _load_events_and_tokenizer(call: Call) -> None:
     if not tokenizer.cache_info().currsize:
         await trio.to_thread.run_sync(tokenizer)
         await trio.to_thread.run_sync(letters)
+        await trio.to_thread.run_sync(bundled_token_weights)
 
 
 async def _start_if_possible(call: Call, key: SessionKey) -> Session | None:

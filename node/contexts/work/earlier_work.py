@@ -21,7 +21,7 @@ from node.contexts.work.subject import Scores, Subject, recency_factors, saturat
 from storage.filters import in_repository
 from storage.model import NO_DETAILS, MemoryId, to_ms
 from storage.postgres.pool import Tx
-from storage.text.passage_pool import PassagePool
+from storage.text.passage_pool import PASSAGE_BYTES, PassagePool
 from storage.text.passages import keywords_of, searched_words
 from storage.text.question import Words
 from storage.text.traits import ASKS
@@ -41,7 +41,7 @@ class Allowance(NamedTuple):
 FOR_NEW_TASK: Final = Allowance(2.8, 3, 2)
 """For a short first prompt. Such a prompt can gain from earlier work several times as often."""
 FOR_OTHER_PROMPTS: Final = Allowance(3.2, 2, 1)
-READ_EXCHANGES: Final = 12
+READ_EXCHANGES: Final = 8
 """The columns tell only whether an exchange has a word, so this many are read to count them."""
 
 
@@ -62,7 +62,9 @@ async def add_close_exchanges(draft: Draft) -> None:
     earlier = list(draft.background.last_turns)
     while earlier and is_request(earlier[-1]):  # the hook has stored the prompt already
         del earlier[-1]
-    subject = Subject(prompt, [each.content for each in earlier])
+    subject = Subject(prompt, [each.content[:PASSAGE_BYTES] for each in earlier])
+    if subject.prompt_words < 2:  # one word, such as "continue" or "tests", names no subject
+        return
     is_new_task = len(prompt) <= MAX_TYPED_CHARS and not earlier
     allowance = FOR_NEW_TASK if is_new_task else FOR_OTHER_PROMPTS
     listed = await draft.tables.columns(

@@ -25,7 +25,7 @@ from node.contexts.packing import Conversation
 from node.contexts.request import hidden_turns
 from node.contexts.tables import View
 from node.contexts.work.runs import ROW_NAMES, Run, in_conversations, promising_turns
-from node.contexts.work.turn_labels import are_shared_turns
+from node.contexts.work.turn_labels import are_shared_turns, find_labels
 from storage.conversations import TURN
 from storage.filter_columns import AGENT, HAS_USER, SOURCE_TYPE, applies_in, speaker_label
 from storage.kernels.tables import Scope
@@ -99,7 +99,9 @@ class Exchanges:
         """
         keys = self.rows["sequences"] + self.rows["positions"]
         found: Mask = (np.roll(keys, 1) != keys - 1) & (self.rows["positions"] > 0)
-        found[found] = ~np.isin(keys[found] - 1, keys)
+        if found.any():
+            is_there, _ = find_labels(keys[found] - 1, np.sort(keys))
+            found[found] = ~is_there
         return found
 
     def words_held(self, words: Words) -> Mask:

@@ -12,19 +12,28 @@ from typing import Final
 
 import numpy as np
 
-from node.contexts.columns import Mask, ScopePlaces, column_at, id_of
+from node.contexts.columns import NONE, Mask, ScopePlaces, column_at, id_of
 from node.contexts.draft import Draft
 from node.contexts.entries import Entries
+from node.contexts.history.recurring import MIN_RECURRENCES
 from node.contexts.packing import Entry
 from node.contexts.secret_texts import has_secret
 from node.contexts.standing import Standing, declared_profile
 from node.contexts.tables import View
+from node.contexts.work.turn_labels import Labels
 from storage.filter_columns import AGENT, HAS_USER, applies_in
 from storage.filters import in_repository
 from storage.kernels.tables import Scope
 from storage.model import NO_DETAILS, MemoryId, Resident
 from storage.postgres.pool import Tx
-from storage.row_table import ANY_STANDING, ENDS_IN_QUESTION, OWN_WORDS, PINNED, standing_weights
+from storage.row_table import (
+    ANY_STANDING,
+    ENDS_IN_QUESTION,
+    OWN_WORDS,
+    PINNED,
+    shapes_of,
+    standing_weights,
+)
 from storage.rows.memory import standing
 from storage.text.cues import Weight
 from storage.text.languages import words_of
@@ -81,18 +90,32 @@ def _candidates(draft: Draft, view: View) -> list[tuple[Resident | MemoryId, boo
     applies = np.ones(len(places), np.bool_)
     if (repository := draft.wanted.filters.repository) is not None:
         applies = applies_in(repository).among(rows["authors"])
-    has_statement = np.isin(standing_weights(rows["traits"]), (Weight.CLEAR, Weight.VITAL))
+    weights = standing_weights(rows["traits"])
+    has_statement = (weights == Weight.CLEAR) | (weights == Weight.VITAL)
     has_statement &= AGENT.one_of([viewer.agent_id]).among(rows["authors"])
     has_statement &= HAS_USER.one_of([viewer.user_id is not None]).among(rows["kinds"])
     has_statement &= rows["traits"] & LENGTH <= MAX_TYPED_CHARS
+    has_statement[has_statement] = _count_once(
+        rows["traits"][has_statement], rows["authors"][has_statement]
+    )
     # What was said in other repositories must not crowd out the rules of this one.
     here = places[has_statement & applies][: standing.MOST]
     elsewhere = places[has_statement & ~applies][: standing.MOST]
     stating = np.append(here, elsewhere)
-    is_pasted, is_answer = _by_neighbours(scope, stating)
     pinned = scope.memories_at(places[applies & (rows["traits"] & PINNED > 0)])
+    is_pasted, is_answer = _by_neighbours(scope, stating)
     typed = zip(scope.memories_at(stating[~is_pasted]), is_answer[~is_pasted].tolist(), strict=True)
     return [*((each, False) for each in pinned), *typed]
+
+
+def _count_once(traits: Labels, authors: Labels) -> Mask:
+    """Mark all of these rows, but only the first of a prompt that a loop sends again and again."""
+    _, first, shape, counts = np.unique(
+        shapes_of(traits) + authors, return_index=True, return_inverse=True, return_counts=True
+    )
+    counted: Mask = counts[shape] < MIN_RECURRENCES
+    counted[first] = True
+    return counted
 
 
 def _by_neighbours(scope: Scope, places: ScopePlaces) -> tuple[Mask, Mask]:
@@ -100,15 +123,17 @@ def _by_neighbours(scope: Scope, places: ScopePlaces) -> tuple[Mask, Mask]:
     sequences = column_at(scope, "sequences", places)
     positions = column_at(scope, "positions", places)
     around = scope.around(sequences, positions, 1)
-    # A sequence label is a hash, so only neighbouring turns have consecutive keys.
-    keys = sequences + positions
-    other_keys = column_at(scope, "sequences", around) + column_at(scope, "positions", around)
     traits = column_at(scope, "traits", around)
     by_user = traits & OWN_WORDS > 0
-    long_pieces = other_keys[by_user & (traits & LENGTH > PASSAGE_BYTES)]
-    questions = other_keys[~by_user & (traits & ENDS_IN_QUESTION > 0)]
-    is_pasted = np.isin(keys - 1, long_pieces) | np.isin(keys + 1, long_pieces)
-    return is_pasted, np.isin(keys - 1, questions)
+    is_long_piece = np.append(by_user & (traits & LENGTH > PASSAGE_BYTES), False)  # for NONE
+    asks = np.append(~by_user & (traits & ENDS_IN_QUESTION > 0), False)
+    # A sequence label is a hash, so only neighbouring turns have consecutive keys.
+    other_keys = column_at(scope, "sequences", around) + column_at(scope, "positions", around)
+    index = {key: at for at, key in enumerate(other_keys.tolist())}
+    keys = (sequences + positions).tolist()
+    before = [index.get(key - 1, NONE) for key in keys]
+    after = [index.get(key + 1, NONE) for key in keys]
+    return is_long_piece[before] | is_long_piece[after], asks[before]
 
 
 async def _ids_without_index(draft: Draft, tx: Tx) -> list[MemoryId]:
@@ -134,6 +159,7 @@ def _statement(entries: Entries, memory: Resident, *, is_answer: bool) -> Standi
         each
         for each in statements_of(details, text)
         if each.weight > Weight.POSSIBLE
+        and not each.limit
         and (is_here or each.is_personal)
         and not has_secret(text[each.start : each.end])
     ]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
@@ -38,7 +38,7 @@ def label_of(key: ConversationKey) -> int:
     return SEQUENCE.packed(key.session) | (key.user_id is not None)
 
 
-def find_labels(labels: Labels, wanted: Labels) -> tuple[Mask, Places]:
+def find_labels(labels: NDArray[Any], wanted: NDArray[Any]) -> tuple[Mask, Places]:
     """Which labels are among the ascending `wanted` ones, and at which index."""
     if not len(wanted):
         return np.zeros(len(labels), np.bool_), np.zeros(len(labels), np.intp)

@@ -8,6 +8,7 @@ from tests.support.memory_calls import post
 from tests.support.services import Edge
 from tests.support.sessions import append
 
+TIERS = ("resident", "cold", "no cold index")
 DAYS = ("2025-01-05", "2025-03-05", "2025-06-05")
 TOPICS = ("bond yields", "a sorting function", "the Roman senate", "a cover letter", "tax brackets")
 WAYS = (
@@ -21,6 +22,16 @@ WAYS = (
     "in turn",
 )
 """Without them, the texts of `pad` would differ only in their numbers, and count as one."""
+
+
+async def move_to(edge: Edge, tier: str) -> None:
+    """Put all memories into one of TIERS."""
+    if tier != "resident":
+        index = edge.services.index
+        assert index.residency.evict([each.id for each in index.residency.graph.residents()])
+        assert await index.cold.catch_up()
+        if tier == "no cold index":
+            index.cold.report_damage(OSError())
 
 
 async def sections(edge: Edge, query: str = "", **body: Any) -> dict[str, list[str]]:

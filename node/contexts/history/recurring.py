@@ -32,36 +32,45 @@ def are_superfluous(scope: Scope, places: ScopePlaces, questions: Sequence[Quest
     """Mark the earlier occurrences of recurring messages, and of the short replies to them."""
     is_superfluous = np.zeros(len(places), np.bool_)
     traits = column_at(scope, "traits", places)
-    may_recur = traits & LENGTH > MIN_RECURRING_CHARS
+    by_user = traits & OWN_WORDS > 0
     # An assistant's question stays for the sake of each answer to it.
-    may_recur &= traits & (ENDS_IN_QUESTION | OWN_WORDS) != ENDS_IN_QUESTION
+    is_question = (traits & ENDS_IN_QUESTION > 0) & ~by_user
+    may_recur = (traits & LENGTH > MIN_RECURRING_CHARS) & ~is_question
     shapes = shapes_of(traits)
-    ordered = np.sort(shapes[may_recur])
-    later = ordered[MIN_RECURRENCES - 1 :]
-    frequent = later[later == ordered[: len(later)]]
-    if not len(frequent):
+    if not len(_frequent(shapes[may_recur])):  # the usual case
         return is_superfluous
 
-    recurs = may_recur & np.isin(shapes, frequent)
-    groups = shapes.astype(np.int64) + column_at(scope, "speakers", places)
     positions = column_at(scope, "positions", places)
     previous = previous_turns(column_at(scope, "sequences", places), positions)
-    is_short_reply = (traits & OWN_WORDS == 0) & (traits & LENGTH <= PASSAGE_BYTES)
-    is_short_reply &= (previous != NONE) & (recurs & (traits & OWN_WORDS > 0))[previous]
-    groups[is_short_reply] = ~groups[previous[is_short_reply]]
-    is_answer = (previous != NONE) & (
-        traits[previous] & (ENDS_IN_QUESTION | OWN_WORDS) == ENDS_IN_QUESTION
+    has_previous = previous != NONE
+    groups = column_at(scope, "speakers", places) + shapes
+    # A short answer means the same only after the same question.
+    is_answer = (
+        by_user & has_previous & is_question[previous] & (traits & LENGTH <= MAX_ANSWER_CHARS)
     )
-    is_answer &= recurs & (traits & LENGTH <= MAX_ANSWER_CHARS)
-    groups[is_answer] += shapes[previous[is_answer]].astype(np.int64)  # it needs the same question
+    groups[is_answer] += shapes[previous[is_answer]]
+    recurs = may_recur & np.isin(groups, _frequent(groups[may_recur]))
+    # The replies to a poll count as one, however they are worded, unless the user took one up.
+    is_reply = ~by_user & has_previous & (recurs & by_user)[previous]
+    is_reply &= traits & LENGTH <= PASSAGE_BYTES
+    is_reply[previous[is_answer & ~recurs]] = False
+    groups[is_reply] = ~groups[previous[is_reply]]
 
-    members = places_in(recurs | is_short_reply)
+    members = places_in(recurs | is_reply)
     created = column_at(scope, "created", places[members])
     keys = [groups[members], *_marks_of_prompt(scope, places[members], created, questions)]
     order = np.lexsort((positions[members], created, *keys))
     has_later_equal = np.logical_and.reduce([key[order[:-1]] == key[order[1:]] for key in keys])
     is_superfluous[members[order[:-1][has_later_equal]]] = True
     return is_superfluous
+
+
+def _frequent(values: NDArray[Any]) -> NDArray[Any]:
+    """The values that occur MIN_RECURRENCES times or more, some of them repeatedly."""
+    ordered = np.sort(values)
+    later = ordered[MIN_RECURRENCES - 1 :]
+    frequent: NDArray[Any] = later[later == ordered[: len(later)]]
+    return frequent
 
 
 def _marks_of_prompt(

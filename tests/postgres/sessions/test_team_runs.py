@@ -12,6 +12,7 @@ import pytest
 from node.contexts.work import passages
 from node.contexts.work.runs import MAX_TURNS
 from storage.model import ReadPolicy
+from tests.support.contexts import TIERS, move_to
 from tests.support.memory_calls import post
 from tests.support.services import Edge, edge
 from tests.support.sessions import call
@@ -31,7 +32,6 @@ RUN = (
 CLAIM = "Probability of snow in Ely on 31 December: 60%"
 OBJECTION = "That used mock data, so do not rely upon it."
 SNOW = "How likely is snow in Ely on 31 December?"
-TIERS = ("resident", "cold", "no cold index")
 
 
 @pytest.fixture
@@ -64,15 +64,6 @@ def chatter(count, subject="Skye ferry"):
         )
         for number in range(count)
     ]
-
-
-async def move_to(edge, tier):
-    if tier != "resident":
-        index = edge.services.index
-        assert index.residency.evict([each.id for each in index.residency.graph.residents()])
-        assert await index.cold.catch_up()
-        if tier == "no cold index":
-            index.cold.report_damage(OSError())
 
 
 async def context(edge, query=TASK, reader="newcomer", **fields):

@@ -1,0 +1,148 @@
+"""A chat's context leaves out what recurs, what has lapsed, and what says nothing."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+
+from storage.rows.memory.standing import MOST_STATEMENTS
+from storage.text.cues import Weight
+from tests.support.contexts import DAYS, move_to, pad, profile, say, text
+from tests.support.memory_calls import post
+from tests.support.services import Edge, edge
+
+__all__ = ["edge"]
+
+pytestmark = pytest.mark.postgres
+
+POLL = "Check the task list. Never repeat old tasks. If nothing needs attention, say so."
+REPLIES = ("Nothing needs attention.", "All is quiet on the list.", "No task needs attention.")
+
+
+async def talk(edge: Edge, session: str, exchanges, *, hours_apart: float = 1) -> None:
+    """Store exchanges that end an hour ago."""
+    messages = []
+    for number, exchange in enumerate(exchanges):
+        said = edge.world.now[0] - timedelta(hours=(len(exchanges) - number) * hours_apart)
+        for role, content in zip(("user", "assistant"), exchange, strict=True):
+            messages.append(
+                {"role": role, "content": content.format(said), "created_at": f"{said}"}
+            )
+    await post(edge, "sessions/append", session=session, messages=messages, user_id="ann")
+
+
+@pytest.mark.parametrize("ending", ["", " It is {:%A, %d %B %Y, %H:%M}.", " Run {:%j%H}."])
+@pytest.mark.parametrize("tier", ["resident", "cold"])
+@pytest.mark.slow
+async def test_a_poll_counts_once(edge, ending, tier):
+    await say(edge, DAYS[0], "I'm allergic to sesame.", "Noted.")
+    await say(edge, DAYS[1], "The boiler needs attention, it rattles.", "I will remember that.")
+    await talk(edge, "polls", [(POLL + ending, REPLIES[n % 3]) for n in range(200)])
+    await move_to(edge, tier)
+    assert [each[: len(POLL)] for each in await profile(edge)] == ["I'm allergic to sesame.", POLL]
+    for prompt in ("Suggest a dinner", "What needs attention?"):
+        found = await text(edge, prompt)
+        assert ("sesame" in found, "boiler" in found, found.count(POLL)) == (True, True, 1)
+        assert sum(map(found.count, REPLIES)) <= len(REPLIES)
+
+
+async def test_the_prompt_tells_recurring_messages_apart(edge):
+    invoices = [(f"Invoice {1_000 + n} has been paid in full.", "Noted.") for n in range(30)]
+    await talk(edge, "invoices", invoices, hours_apart=24)
+    found = await text(edge, "Were invoices 1004 and 1011 paid?")
+    assert [n for n in range(1_000, 1_030) if f"Invoice {n}" in found] == [1_004, 1_011, 1_029]
+
+
+async def test_the_one_reply_to_a_poll_that_reports_something_is_found(edge):
+    replies = [REPLIES[0]] * 5 + ["The passport runs out soon."] + [REPLIES[0]] * 5
+    await talk(edge, "polls", [(POLL, each) for each in replies])
+    assert "runs out soon" in await text(edge, "Was there anything about my passport?")
+
+
+async def test_a_few_values_of_one_fact_and_equal_answers_to_other_questions_all_stay(edge):
+    await talk(edge, "rent", [(f"The rent is now {900 + n} euros.", "Noted.") for n in range(3)])
+    foods = ("celery", "mustard", "lupin", "prawns", "sesame", "walnuts")
+    turns = [
+        each for food in foods for each in (f"Are you allergic to {food}?", "Yes, I am afraid so")
+    ]
+    await say(edge, DAYS[0], "hello", *turns)
+    found = await text(edge, "What can I afford to eat?")
+    assert all(each in found for each in (*foods, "900", "901", "902")), found
+
+
+@pytest.mark.parametrize(
+    ("said", "days"),
+    [
+        ("Just this once, answer in French.", 0.04),
+        ("I don't eat sugar this week.", 6),
+        ("I'm training for the triathlon on 28 June.", 115),
+    ],
+)
+async def test_a_statement_that_limits_itself_lapses(edge, said, days):
+    await say(edge, "2026-03-03", said, "Noted.")
+    start = edge.world.now[0].replace(month=3, day=3, hour=10, minute=0)
+    for share, expected in ((0.5, [said]), (2, [])):
+        moment = start + timedelta(days=share * days)
+        assert await profile(edge, now=moment.isoformat()) == expected
+
+
+async def test_lapsed_instructions_neither_crowd_out_an_allergy_nor_fill_the_room(
+    edge, monkeypatch
+):
+    monkeypatch.setitem(MOST_STATEMENTS, Weight.VITAL, 2)
+    await say(edge, DAYS[0], "I'm allergic to sesame.", "Noted.")
+    for language in ("French", "Dutch", "Welsh"):
+        await say(
+            edge,
+            f"2025-03-0{len(language)}",
+            f"Just this once, answer in {language}.",
+            only_new=True,
+        )
+    assert await profile(edge) == ["I'm allergic to sesame."]
+    assert "once" not in await text(edge, "Suggest a dinner", session=None)
+
+
+@pytest.mark.parametrize(
+    ("said", "correction"),
+    [
+        ("I'm allergic to hazelnuts.", "Correction: it's walnuts I'm allergic to, not hazelnuts."),
+        ("I'm allergic to hazelnuts.", "the test came back, it's walnuts, not hazelnuts"),
+        ("I live in Leipzig.", "We moved from Leipzig to Hamburg."),
+        ("I drive a diesel Golf.", "Actually the Golf is petrol."),
+        ("Ich bin allergisch gegen Haselnüsse.", "Es sind Walnüsse, nicht Haselnüsse."),
+    ],
+)
+@pytest.mark.slow
+async def test_a_statement_never_comes_without_its_correction(edge, said, correction):
+    await say(edge, DAYS[0], said, "Noted.")
+    await say(edge, DAYS[1], correction, "Thanks.")
+    await pad(edge, "long")
+    assert await profile(edge) == [said, correction]
+    shown = []
+    for budget in (80, 100, 150, 300, 1_000):
+        found = await text(edge, "Explain the tax brackets", max_tokens=budget)
+        shown += [correction in found] if said in found else []
+    assert shown
+    assert all(shown)
+
+
+@pytest.mark.parametrize("word", ["weiter", "好的", "да", "mach weiter"])
+async def test_a_word_of_agreement_brings_back_nothing(edge, word):
+    await say(edge, DAYS[0], "Write a tale", "Once there was a badger.", word, "The badger sailed.")
+    await say(edge, DAYS[1], "I'm allergic to sesame.", "Noted.")
+    found = await text(edge, word, session=None)
+    assert ("sesame" in found, "badger" in found) == (True, False)
+
+
+async def test_a_few_words_that_name_a_subject_still_find_it(edge):
+    await say(edge, DAYS[0], "Put leeks on my shopping list", "Done.", "shopping list", "Leeks.")
+    assert "Put leeks" in await text(edge, "shopping list", session=None)
+
+
+async def test_spare_room_stays_empty_rather_than_take_remarks(edge):
+    remarks = ["That sounds delicious!", "continue the script", "Let me know how they work out"]
+    await say(edge, DAYS[0], "the oven is a Neff", remarks[0], remarks[1], remarks[2], "Mum died")
+    found = await text(edge, "How do I get to Lisbon?")
+    assert ("Neff" in found, "Mum died" in found) == (True, True)
+    assert not any(each in found for each in remarks), found

@@ -41,12 +41,12 @@ async def _fill_for_chat(draft: Draft) -> None:
     draft.add_each(await draft.first_entries())
     if is_opening_wanted:
         # A prompt that also names a subject needs room for what was said about it.
-        await history.add(budget - budget // (4 if history.has_clear_hit else 2))
+        history.add(budget - budget // (4 if history.has_clear_hit else 2))
         await history.add_opening(budget)
     if has_colleagues and not history.has_clear_hit:
-        await history.add(budget // 2)  # weak matches, such as routine notes, must leave room
+        history.add(budget // 2)  # weak matches, such as routine notes, must leave room
         await findings.add(draft, history.is_secret)
-    await history.add(budget)
+    history.add(budget)
     if has_opening and not is_opening_wanted and packing.tokens < budget // 2:
         await history.add_opening(budget // 2)
     if has_colleagues and history.has_clear_hit and not packing.is_full:

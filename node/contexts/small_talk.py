@@ -7,15 +7,13 @@ from typing import Final
 
 from node.contexts.tokens import tokenizer
 from node.embed.embedder import bundled_token_weights, word_tokens
-from storage.text.languages import LANGUAGES, phrases, plain, words_of
-from storage.text.lexicon import ANY_NEGATIONS
+from storage.text.languages import plain, words_of
+from storage.text.passage_pool import PASSAGE_BYTES
 from storage.text.quotes import is_short
 from storage.text.terms import verdict_cache
 
-MAX_PLEASANTRY_CHARS: Final = 80
 TELLING_WEIGHT: Final = 13.5
 """Between those of "script" and "continue" below it, and "job" and "broke" above it."""
-TRACE_WITHIN_CHARS: Final = 600
 _PHRASES: Final = (
     "hi|hello|hey|hiya|yo|good (?:morning|afternoon|evening|night|day)|(?:good)?bye|see (?:you|ya)|"
     "take care|cheers|thanks?|thank you|thx|ty|many thanks|ok(?:ay)?|k|yes|yeah|yep|yup|"
@@ -42,10 +40,11 @@ _PHRASES: Final = (
     "graag gedaan"
 )
 _PLEASANTRY: Final = re.compile(rf"(?:\W*\b(?:{_PHRASES})\b)*\W*")
-_DIGIT: Final = re.compile(r"\d")
-_OF_A_STATEMENT: Final = ANY_NEGATIONS | frozenset(
-    word for language in LANGUAGES for word in phrases(language.first_person)
-) - {"me"}  # as in "let me know"
+_STATES_FACT: Final = re.compile(
+    r"\b(?:i|my|we|our|not?|never|\w+n't|got|\w{3,}ed)\b"
+    r"|(?<!\bthat)(?<!\byou)(?:'s|'re| is| are| was| were| has| had| will)\b"
+)
+"""Facts come in plain words too: "Dad is gone", "got the job". "That's nice" is none."""
 _TRACE: Final = re.compile(
     r"^\s*(?:Traceback \(|File \".*\", line \d|at [\w.$<>]+ ?\(.*\)$|#\d+ +0x)", re.MULTILINE
 )
@@ -54,28 +53,27 @@ _TRACE: Final = re.compile(
 @verdict_cache
 def is_pleasantry(text: str, /) -> bool:
     """Whether a text is only greetings, thanks and acknowledgements."""
-    return len(text) <= MAX_PLEASANTRY_CHARS and _PLEASANTRY.fullmatch(plain(text)) is not None
+    return is_short(text) and _PLEASANTRY.fullmatch(plain(text)) is not None
 
 
 @verdict_cache
 def says_little(text: str, /) -> bool:
     """Whether a remark means something only at its time, as "That sounds delicious!" does.
 
-    It is short, and has no number and no word that the bundled model finds telling. That model
-    knows mainly English, and finds most words of other languages telling. Facts and promises come
-    in plain words too, so what speakers say about themselves, or deny, always counts.
+    It is short, states nothing, and has no number and no word that the bundled model finds telling.
+    That model knows mainly English, so remarks in other languages mostly stay.
     """
-    if not is_short(text) or _DIGIT.search(text):
+    if not is_short(text) or any(map(str.isdigit, text)):
         return False
-    if any(_is_telling(word) for word in text.split()):
-        return False
-    return _OF_A_STATEMENT.isdisjoint(words_of(text))
+    return not (_STATES_FACT.search(plain(text)) or any(map(_is_telling, text.split())))
 
 
 def _is_telling(word: str) -> bool:
+    if not all(map(str.isascii, words_of(word))):  # the weights of other scripts mean little
+        return True
     return bool(bundled_token_weights()[[*word_tokens(tokenizer(), word)]].max() >= TELLING_WEIGHT)
 
 
 def is_trace(text: str) -> bool:
     """Whether a text begins with a stack trace, or soon comes to one."""
-    return _TRACE.search(text, 0, TRACE_WITHIN_CHARS) is not None
+    return _TRACE.search(text, 0, PASSAGE_BYTES) is not None

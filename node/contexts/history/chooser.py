@@ -18,7 +18,7 @@ from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS
 from node.contexts.packing import Entry, Section
 from node.contexts.secret_texts import has_secret
 from node.contexts.small_talk import is_pleasantry
-from node.contexts.standing import Profile, Standing
+from node.contexts.standing import Standing
 from node.contexts.tokens import estimate_entry_tokens
 from node.contexts.work.passages import RunPassages
 from node.search.ranking.periods import DAY_MS
@@ -51,14 +51,16 @@ class Chooser:
     """Ranks those candidates of one context that were read, and adds them to its packing."""
 
     def __init__(self, draft: Draft, offers: Offers) -> None:
-        self._draft = draft
         self._entries = draft.entries
         self._wanted = draft.wanted
         self._packing = draft.packing
         self._offers = offers
         self._candidates = offers.candidates
-        self._profile: Profile = {}
-        self.repeats = Repeats(self._candidates)
+        sections = draft.wanted.sections
+        listed = draft.profile.items() if "profile" in sections else ()
+        self._profile = {key: each for key, each in listed if each.kind != "constraint"}
+        # A profile on its own lists claims and statements, since a person may remove either.
+        self.repeats = Repeats(draft.profile if "memories" in sections else {}, self._candidates)
         self._team = None
         if (team := offers.team) is not None:
             self._team = RunPassages(draft, team.runs, team.hits, offers.prompt_words)
@@ -69,13 +71,6 @@ class Chooser:
         Of the long texts that match the prompt, only those in `with_passage` get a passage.
         """
         candidates = self._candidates
-        profile = self._draft.profile
-        if "profile" in self._wanted.sections:
-            self._profile = {
-                key: each for key, each in profile.items() if each.kind != "constraint"
-            }
-        if "memories" in self._wanted.sections:  # a person may remove a claim or its source
-            self.repeats.watch(profile)
         quoted = self._profile_by_candidate()
         whole = self._whole_texts()
         passage_options = PassageOptions(

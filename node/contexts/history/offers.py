@@ -30,8 +30,6 @@ from storage.text.quotes import is_short
 from storage.text.standing import statements_of
 from storage.text.traits import ASKS
 
-REPLY_RELEVANCE_SHARE: Final = 0.8
-"""The share of a turn's relevance that a reply to it has, which may use other words."""
 ENTRIES_WITH_UPDATE: Final = 3
 """This many of the best entries come with what the same person later said on their subject."""
 NEWEST_TURNS: Final = 30
@@ -172,22 +170,13 @@ class Offers:
         # A user's notes are independent facts, so a clear match rules out the unrelated ones.
         is_offered = self.is_history & (self.candidates.is_turn | (not self.has_clear_hit))
         floor = least_relevance(self._relevance.values(), relevance_floor)
-        for at in self.hits:
-            if not is_offered[at]:
-                is_offered[at] = self._is_relevant(at, floor)
+        relevant = [
+            at for at, x in self.hits.items() if self._relevance[at] >= floor or is_update(x)
+        ]
+        is_offered[relevant] = True
         if self._is_teams is not None:
             is_offered &= ~self._is_teams
         return is_offered & ~self.is_hidden
-
-    def _is_relevant(self, at: int, floor: float) -> bool:
-        if is_update(self.hits[at]) or self._relevance[at] >= floor:
-            return True
-        candidates = self.candidates
-        is_reply = not candidates.by_user[at] or bool(candidates.is_answer[at])
-        return (
-            is_reply
-            and REPLY_RELEVANCE_SHARE * self._relevance.get(candidates.before(at), 0.0) >= floor
-        )
 
     def _word_matches(self, words: Words, held: Mask) -> WordMatches:
         """Search all offered texts, since a recall favours short ones and the user's own."""

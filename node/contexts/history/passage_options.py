@@ -18,13 +18,11 @@ from storage.text.passages import (
     listed_options,
     quote_parts,
 )
-from storage.text.quotes import GAP, MAX_WHOLE_CHARS, closing_question
+from storage.text.quotes import GAP, MAX_ANSWER_CHARS, MAX_WHOLE_CHARS, closing_question
 from storage.text.sentences import Span, sentence_breaks
 
 MATCHES_WITH_REPLY: Final = 3
 """The replies to this many of the best matches get a passage, since few repeat their question."""
-ENDING_CHARS: Final = 120
-"""A long turn that ended the last session is quoted up to this length from either end."""
 CHOICE_CHARS: Final = 60
 """The length up to which a user's turn may be a choice such as "the middle one"."""
 
@@ -94,8 +92,8 @@ class PassageOptions:
         """Add the start and the last sentence of a turn, unless the turn has a passage."""
         if at in self._offered and at not in self.passages:
             text = self._candidates.memories[at].content
-            start = Span(0, cut_at_space(text, 0, len(text), ENDING_CHARS))
-            end = _last_sentences(text, len(text), ENDING_CHARS)
+            start = Span(0, cut_at_space(text, 0, len(text), MAX_ANSWER_CHARS))
+            end = _last_sentences(text, len(text), MAX_ANSWER_CHARS)
             parts = [start, end, *self._shown_elsewhere(at)]
             shown = text if len(text) <= MAX_WHOLE_CHARS else quote_parts(text, parts)
             self.passages[at] = Passage(shown, 0.0)

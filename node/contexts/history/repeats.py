@@ -22,22 +22,15 @@ from storage.text.lexicon import ANY_NEGATIONS
 class Repeats:
     """The extracted claims of a profile, with their sources."""
 
-    def __init__(self, candidates: Candidates) -> None:
+    def __init__(self, profile: Profile, candidates: Candidates) -> None:
         self._candidates = candidates
         self._source_of: dict[MemoryId, MemoryId] = {}
         self._claims_of: dict[MemoryId, list[MemoryId]] = defaultdict(list)
-        self.dropped: set[MemoryId] = set()
-
-    def watch(self, profile: Profile) -> None:
-        """Note the extracted claims of a profile."""
         for memory_id, each in profile.items():
-            if (
-                each.kind == "claim"
-                and each.source is not None
-                and memory_id not in self._source_of
-            ):
+            if each.kind == "claim" and each.source is not None:
                 self._source_of[memory_id] = each.source
                 self._claims_of[each.source].append(memory_id)
+        self.dropped: set[MemoryId] = set()
 
     def drop_from(self, packing: Packing, added: Iterable[Entry]) -> None:
         """Remove what the entries that were just `added` have made redundant."""

@@ -28,17 +28,15 @@ LISTED_BUDGETS: Final = 2
 """The listed options could fill the budget this many times."""
 MIN_LISTED_CHARS: Final = 4_000
 """The size of the list for a small budget."""
-MAX_FILLERS: Final = 10
-"""The best short texts beyond the list, for the room that longer ones leave."""
 REMARK_TURNS: Final = 3
 """Turns after a hit, among which the user may have withdrawn a secret."""
 
 
 class Shortlist:
-    """The candidates to read for a budget. `depth` multiplies the length of the list."""
+    """The candidates to read for a budget."""
 
-    def __init__(self, offers: Offers, depth: int = 1) -> None:
-        self._offers = offers
+    def __init__(self, offers: Offers) -> None:
+        self.offers = offers
         self._candidates = candidates = offers.candidates
         self.with_passage: set[int] = set()
         """The candidates whose passage has a chance of being chosen."""
@@ -52,22 +50,11 @@ class Shortlist:
         self.is_listed = candidates.is_pinned.copy()
         if "memories" in offers.wanted.sections:
             budget_chars = offers.wanted.max_tokens * CHARS_PER_TOKEN
-            self._add_best(
-                budget_chars, depth * max(LISTED_BUDGETS * budget_chars, MIN_LISTED_CHARS)
-            )
+            self._add_best(budget_chars, max(LISTED_BUDGETS * budget_chars, MIN_LISTED_CHARS))
         else:
             self.is_listed |= self._weights > 0
         self._add_corrections()
         self._add_neighbours()
-
-    def has_left_out(self, most_chars: int) -> bool:
-        """Whether an option of up to this length is not listed."""
-        if self._is_complete:
-            return False
-        candidates = self._candidates
-        is_option = (self._weights > 0) | self._offers.is_offered
-        fits = (self._weights > 0) | (candidates.lengths <= most_chars)
-        return bool((is_option & fits & ~self.is_listed & ~candidates.is_read).any())
 
     def unlisted_statements(self) -> list[MemoryId]:
         """The entries of the profile that were not even read."""
@@ -91,7 +78,7 @@ class Shortlist:
 
     def _add_best(self, budget_chars: int, list_chars: int) -> None:
         candidates = self._candidates
-        offers = self._offers
+        offers = self.offers
         quoted = places_in(self._weights)
         passages = np.array(list(offers.word_shares), np.intp)
         whole = places_in(offers.is_offered & (candidates.lengths <= budget_chars))
@@ -115,10 +102,7 @@ class Shortlist:
         best = order[: list_chars // ENTRY_OVERHEAD_CHARS]
         chars_before = self._chars_before(places[best], lengths[best], list_chars)
         count = len(chars_before)
-        rest = order[count:]
         self.is_listed[places[order[:count]]] = True
-        short = rest[lengths[rest] <= MAX_ANSWER_CHARS]
-        self.is_listed[places[short[:MAX_FILLERS]]] = True
 
         # Finding a passage takes long, so it needs a place within the first budget.
         likely = best[: bisect_left(chars_before, list_chars / LISTED_BUDGETS)]
@@ -138,7 +122,7 @@ class Shortlist:
 
         A long text may not fit, and general memories have only a share of the budget.
         """
-        has_room = self._offers.is_history[places] | (self._weights[places] > 0)
+        has_room = self.offers.is_history[places] | (self._weights[places] > 0)
         chars = (np.minimum(lengths, PASSAGE_BYTES) + ENTRY_OVERHEAD_CHARS) * has_room
         seen = set()
         before = []
@@ -159,12 +143,12 @@ class Shortlist:
         is_stated &= (self.is_listed | candidates.is_read) & (
             candidates.statement_weights >= Weight.CLEAR
         )
-        self.is_listed[self._offers.corrections.suspects(places_in(is_stated))] = True
+        self.is_listed[self.offers.corrections.suspects(places_in(is_stated))] = True
 
     def _add_neighbours(self) -> None:
         """List what the chooser reads beside its options."""
         candidates = self._candidates
-        offers = self._offers
+        offers = self.offers
         self.is_listed[offers.ending_turns] = True
         asked_for = [
             at for at, hit in offers.hits.items() if hit.coverage >= MIN_COVERAGE_FOR_SECRETS

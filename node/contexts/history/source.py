@@ -13,7 +13,7 @@ from typing import Final
 
 from node.contexts.columns import NONE
 from node.contexts.draft import Draft
-from node.contexts.history.chooser import Chooser, Options
+from node.contexts.history.chooser import Chooser
 from node.contexts.history.offers import Offers
 from node.contexts.history.opening import read_opening, recent_entries, summary_entry
 from node.contexts.history.profile import profile_of
@@ -29,22 +29,19 @@ from storage.text.standing import EXAMINED
 
 EARLY_TURNS: Final = 4
 """Up to this length, a session may be no more than a greeting."""
-SHORTLIST_DEPTHS: Final = (1, 4, 16)
-"""The factors on the length of the shortlist that are tried until the budget is filled."""
 
 
 class History:
     """The options of one context. Use `read` to get one."""
 
-    def __init__(self, draft: Draft, reader: CandidateReader, offers: Offers) -> None:
+    def __init__(self, draft: Draft, reader: CandidateReader, shortlist: Shortlist) -> None:
         self._draft = draft
         self._reader = reader
-        self._offers = offers
-        self._depths = iter(SHORTLIST_DEPTHS)
-        self._chooser = Chooser(draft, offers)
-        self._shortlist: Shortlist
-        self._options: Options
-        self.has_clear_hit = offers.has_clear_hit
+        self._shortlist = shortlist
+        self._offers = shortlist.offers
+        self._chooser = Chooser(draft, shortlist.offers)
+        self._options = self._chooser.options(shortlist.with_passage)
+        self.has_clear_hit = shortlist.offers.has_clear_hit
 
     @classmethod
     async def read(cls, draft: Draft) -> History:
@@ -60,30 +57,16 @@ class History:
         session = draft.background.session
         is_young = session is not None and session.next_position <= EARLY_TURNS
         is_early = is_young or draft.background.has_opening
-        history = cls(draft, reader, Offers(draft, candidates, team, is_early=is_early))
-        await history._read_options(next(history._depths))
-        return history
-
-    async def _read_options(self, depth: int) -> None:
-        draft = self._draft
-        candidates = self._offers.candidates
-        self._shortlist = Shortlist(self._offers, depth)
-        await self._reader.read_texts(candidates, self._shortlist.is_listed)
+        offers = Offers(draft, candidates, team, is_early=is_early)
+        shortlist = Shortlist(offers)
+        await reader.read_texts(candidates, shortlist.is_listed)
         await draft.read_conflicts(candidates.memories.values())
-        draft.profile = profile_of(draft, candidates, self._offers.corrections)
-        self._options = self._chooser.options(self._shortlist.with_passage)
+        draft.profile = profile_of(draft, candidates, offers.corrections)
+        return cls(draft, reader, shortlist)
 
-    async def add(self, limit: int) -> None:
-        """Add the best options. If they do not fill the whole budget, further texts are read."""
-        packing = self._draft.packing
+    def add(self, limit: int) -> None:
+        """Add the best options, up to `limit` tokens."""
         self._chooser.take(self._options, limit)
-        while limit == packing.max_tokens and not packing.is_full:
-            if not self._shortlist.has_left_out(packing.characters_left(limit)):
-                return
-            if (depth := next(self._depths, None)) is None:
-                return
-            await self._read_options(depth)
-            self._chooser.take(self._options, limit)
 
     def is_secret(self, memory: Resident | Memory) -> bool:
         """Whether a memory has a secret, also when it is read as an answer."""

@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from node.contexts.columns import Mask, Places, places_in
+from node.contexts.columns import places_in
 from node.contexts.draft import Draft
 from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS, RatedHits
 from node.contexts.packing import Entry
@@ -64,8 +64,7 @@ class RunPassages:
         texts = [each.content for each in self._turns]
         self._pool = pool = PassagePool(texts, [each.forms for each in self._keywords])
         pool.learn_text(draft.wanted.query)
-        is_repeated = _are_repeated(pool, np.array(self._conversations)[pool.texts])
-        self._values = passage_values(pool, signals, is_repeated)
+        self._values = passage_values(pool, signals)
         self._first_values = first_values = self._values + NOVELTY_WEIGHT * pool.novelties()
         self._waiting = [(-value, at) for at, value in enumerate(first_values.tolist())]
         """A heap of the passages, by the value that each had when it was last valued."""
@@ -278,11 +277,3 @@ def _question(turn: Resident | None) -> str | None:
     """The question with which a turn ends."""
     span = None if turn is None else closing_question(turn.content)
     return None if turn is None or span is None else turn.content[span.start : span.end]
-
-
-def _are_repeated(pool: PassagePool, conversations: Places) -> Mask:
-    """Which passages also occur in another conversation, as instructions and page headers do."""
-    _, first, index = np.unique(pool.fingerprints, return_index=True, return_inverse=True)
-    is_repeated = np.zeros(len(first), np.bool_)
-    is_repeated[index[conversations != conversations[first][index]]] = True
-    return is_repeated[index]

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from functools import cached_property
 from itertools import pairwise
-from typing import Final
 
 import numpy as np
 
 from node.contexts.columns import ScopePlaces, column_at, id_of
 from node.contexts.draft import Draft
+from node.contexts.tables import MAX_NEWEST
 from node.contexts.work.runs import ROW_NAMES, with_records
 from node.contexts.work.team_turns import (
     BEST_CONVERSATIONS,
@@ -38,9 +38,6 @@ from storage.postgres.pool import Tx
 from storage.rows.memory import conversations
 from storage.text.passages import searched_words
 from storage.text.traits import LENGTH, traits_of
-
-MAX_COLD_TURNS: Final = 200
-"""While the cold index is not usable, a context reads only this many turns under a key."""
 
 
 class TeamReader:
@@ -101,9 +98,9 @@ class TeamReader:
         outlines = await conversations.outlines(tx, keys, viewer, self._context.now())
         ids = []
         for turns in outlines.values():
-            ids += [each.id for each in turns[-MAX_COLD_TURNS:]]
+            ids += [each.id for each in turns[-MAX_NEWEST:]]
             ids += [reply.id for turn, reply in pairwise(turns) if turn.id in self._request.hits]
-        return ids, all(len(turns) <= MAX_COLD_TURNS for turns in outlines.values())
+        return ids, all(len(turns) <= MAX_NEWEST for turns in outlines.values())
 
     def _find_team(self, scope: Scope, given: ScopePlaces) -> Team | None:
         viewer = self._viewer

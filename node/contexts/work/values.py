@@ -12,26 +12,23 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from node.contexts.columns import Mask
 from storage.text.passage_pool import PassagePool
 
 MATCH_WEIGHT: Final = 1.5
 """The weight of a passage's BM25 score, divided by the best one."""
-CONVERSATION_WEIGHT: Final = 1.0
 TURN_WEIGHT: Final = 0.5
 LAST_TURNS_BONUS: Final = 0.6
 PLACE_WEIGHT: Final = 0.6
 """Later turns build on the earlier ones, and correct them."""
 CHAT_TURN_WEIGHT: Final = 3.0
 CHAT_USER_BONUS: Final = 1.0
-"""In a colleague's chat with a person, these two take the place of the four weights above."""
+"""In a colleague's chat with a person, only these two count for a turn."""
 NOVELTY_WEIGHT: Final = 1.5
 """The weight of the share of its words that neither the prompt nor the chosen passages have. A
 restated task has none, however well it matches."""
 TOKEN_PENALTY: Final = 0.15
 """The factor on the logarithm of its tokens."""
 MIN_COUNTED_TOKENS: Final = 25
-REPETITION_PENALTY: Final = 0.5
 
 
 class TurnSignals(NamedTuple):
@@ -50,19 +47,13 @@ class TurnSignals(NamedTuple):
     is_users: bool
 
 
-def passage_values(
-    pool: PassagePool, turns: Sequence[TurnSignals], is_repeated: Mask
-) -> NDArray[np.float64]:
-    """The value of each passage of some runs' turns, to which its novelty is yet to be added.
-
-    A passage that `is_repeated` occurs in another conversation too.
-    """
+def passage_values(pool: PassagePool, turns: Sequence[TurnSignals]) -> NDArray[np.float64]:
+    """The value of each passage of some runs' turns, to which its novelty is yet to be added."""
     of_turns = np.array([*map(_turn_value, turns)])
     matches = pool.matches()
     values: NDArray[np.float64] = MATCH_WEIGHT * matches / (matches.max(initial=0.0) or 1.0)
     values += of_turns[pool.texts]
     values -= TOKEN_PENALTY * np.log(np.maximum(pool.tokens, MIN_COUNTED_TOKENS))
-    values -= REPETITION_PENALTY * is_repeated
     return values
 
 
@@ -70,5 +61,5 @@ def _turn_value(turn: TurnSignals) -> float:
     if turn.is_in_chat:  # a chat has many subjects, and its end is no outcome
         return CHAT_TURN_WEIGHT * turn.recalled + CHAT_USER_BONUS * turn.is_users
     recalled = max(turn.recalled, turn.replies_to)  # an objection often has other words
-    value = CONVERSATION_WEIGHT * turn.conversation**2 + TURN_WEIGHT * recalled
+    value = turn.conversation**2 + TURN_WEIGHT * recalled
     return value + LAST_TURNS_BONUS * turn.is_last + PLACE_WEIGHT * turn.place

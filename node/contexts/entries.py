@@ -33,6 +33,8 @@ class Entries(msgspec.Struct, frozen=True):
     """The conflicts of the memories that have been read so far."""
     places: dict[MemoryId, tuple[Conversation, int]] = msgspec.field(default_factory=dict)
     """Where the turns of runs stand in their conversations."""
+    recurrences: dict[MemoryId, int] = msgspec.field(default_factory=dict)
+    """See `Entry.recurrences`."""
 
     def resident(self, row: Memory) -> Resident:
         return Resident.of(row, self.context.node.node_id)
@@ -85,6 +87,7 @@ class Entries(msgspec.Struct, frozen=True):
             memory,
             conflicts_with=self.rivals.get(memory.id, ()) if details.is_successor else (),
             conversation=conversation,
+            recurrences=self.recurrences.get(memory.id, 1),
         )
 
     def _is_author(self, memory: Resident, speaker: str) -> bool:

@@ -80,6 +80,8 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
     """Other corrections of what its memory corrects."""
     conversation: Conversation | None = None
     """For a turn that is shown with a team's conversation; `order` then has its place in that."""
+    recurrences: int = 1
+    """The number of like messages that it stands for, so that a model does not take it for all."""
 
     @cached_property
     def key(self) -> str:
@@ -119,7 +121,8 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
     def line(self) -> str:
         label = f"{' '.join(self.label.split())}: " if self.label and self.shows_label else ""
         mark = "[conflicts with another correction] " if self.conflicts_with else ""
-        line = _without_tags(f"- {mark}{label}{self.content.strip()}")
+        count = f" [the last of {self.recurrences} like it]" if self.recurrences > 1 else ""
+        line = _without_tags(f"- {mark}{label}{self.content.strip()}{count}")
         return line if line.isprintable() else _LINE_BREAK.sub("\n  ", line)
 
 

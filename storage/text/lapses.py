@@ -31,20 +31,23 @@ ALWAYS: Final = re.compile(
     r"\b(?:always|n?ever|immer|nie(?:mals)?|toujours|jamais|si?empre|nunca|mai|altijd|nooit)\b"
 )
 _ONCE: Final = re.compile(
-    r"\b(?:this (?:once|(?:one )?time)\b(?! ?zone)|just once|"
+    r"\b(?:this (?:once|(?:one )?time)\b(?! ?zone| i\b| we\b)|just once|"
     r"(?:for|in|on) this (?:message|answer|reply|question|chat|conversation|session|task|one)|"
     r"dies(?:es)? ?(?:eine )?mal|ausnahmsweise|cette fois|[d]?esta vez|questa volta|stavolta|"
     r"deze (?:ene )?keer)\b"
 )
 _FOR_NOW: Final = re.compile(
-    r"\b(?:(?:for|right) now|(?:for|at) the moment|time being|(?<!, )yet|temporarily|"
+    r"\b(?:(?:for|right) now|(?:for|at) the moment|time being|yet(?=\W*$)|temporarily|"
     r"vorerst|erst ?mal|im moment|noch nicht|pour l'instant|pour le moment|pas encore|por ahora|"
     r"de momento|per (?:ora|adesso)|por enquanto|voor nu|voorlopig|nog niet)\b"
 )
+_NO_LIMIT: Final = re.compile(r"\b(?:not (?:just|only)|nicht nur|pas seulement|non? solo)\b")
+_TAKES: Final = re.compile(r"\b(?:i take|taking|i(?:'?m| am) on|nehme|prends|tomo|prendo|neem)\b")
+"""A medicine that someone takes "at the moment" may be taken for years."""
 _GOES_ON: Final = re.compile(
     r"\b(?:since|from|starting|as of|every|each|seit|ab|jede[nrs]?|depuis|chaque|partir|desde|cada|"
-    r"dal?|ogni|sinds|vanaf|elke|birthday|anniversary|geburtstag|anniversaire|cumpleanos|"
-    r"compleanno|aniversario|verjaardag)\b"
+    r"dal?|ogni|sinds|vanaf|elke|birthday|anniversary|wedding day|geburtstag|anniversaire|"
+    r"cumpleanos|compleanno|aniversario|verjaardag)\b"
 )
 """With these, a date is a beginning, or comes again."""
 
@@ -63,9 +66,11 @@ def lapse_ms(clause: str, said_ms: int, weight: Weight, /) -> int | None:
     """
     clause = plain(clause)
     is_clear = weight > Weight.POSSIBLE
+    if _NO_LIMIT.search(clause):
+        return None
     if _ONCE.search(clause):
         return said_ms + LONGEST_SILENCE_MS
-    if _FOR_NOW.search(clause):
+    if _FOR_NOW.search(clause) and not _TAKES.search(clause):
         return said_ms + VAGUE_MS
     words = words_of(clause)
     mentions = find_periods(clause, datetime.fromtimestamp(said_ms / 1000, UTC), words)
@@ -73,8 +78,15 @@ def lapse_ms(clause: str, said_ms: int, weight: Weight, /) -> int | None:
         return None
     if reports_change(clause) or (is_clear and has_phrase(language_of(words).past_tense, words)):
         return None
-    ends = (_end_of(each, said_ms, is_clear=is_clear) for each in mentions)
+    ends = (
+        _end_of(each, said_ms, is_clear=is_clear) for each in mentions if _is_a_time(each, clause)
+    )
     return max(filter(None, ends), default=None)
+
+
+def _is_a_time(mention: Mention, clause: str) -> bool:
+    """In the middle of a clause, a date may be a part of a name: "the Fourth of July School"."""
+    return not (mention.is_yearly and mention.start and words_of(clause[mention.end :]))
 
 
 def _end_of(mention: Mention, said_ms: int, *, is_clear: bool) -> int | None:

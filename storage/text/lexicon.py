@@ -46,8 +46,8 @@ ANY_NEGATIONS: Final = NEGATIONS | word_set(
 )
 """Words that may negate in some language; "t" is what is left of "n't"."""
 CORRECTING: Final = word_set(
-    "actually correction wrong mistake meant korrektur falsch eigentlich erreur correccion "
-    "correzione correcao correctie eigenlijk"
+    "actually correction typo wrong mistake meant revert undo korrektur falsch eigentlich erreur "
+    "correccion correzione correcao correctie eigenlijk"
 )
 """Words with which people take something back, in any language."""
 NEGATING_NOTHING: Final = "do_not_forget dont_forget not_only no_doubt no_problem never_mind"

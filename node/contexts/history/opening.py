@@ -10,7 +10,6 @@ from typing import Final, NamedTuple, TypeVar
 
 from node.contexts.draft import Draft
 from node.contexts.entries import Entries
-from node.contexts.history.recurring import MIN_RECURRENCES
 from node.contexts.packing import Entry
 from node.contexts.small_talk import is_pleasantry, is_trace, says_little
 from node.sessions.store import session_key
@@ -94,7 +93,7 @@ def summary_entry(summary: Summary, left_out: Collection[MemoryId]) -> Entry | N
         row = summary.sources[-1]
         return Entry("summary", [row.id], summary.text, None, row.updated_at)
     rows = [each for each in summary.sources if each.id not in left_out and _has_substance(each)]
-    rows = _without_recurring(rows[::-1])[::-1]
+    rows = _without_recurring(rows[::-1], least=2)[::-1]
     if not rows:
         return None
     text = "\n".join(f"{each.who}: {quotation(each.content)}" for each in rows)
@@ -107,7 +106,7 @@ def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:
     """The newest notes, and turns of the last session, that say something; the newest first."""
     found: list[Entry] = []
     sequences: list[str | None] = []
-    for memory in _without_recurring(list(newest)):
+    for memory in _without_recurring(list(newest), least=3):
         if not _has_substance(memory):
             continue
         if _details(memory).source_type == TURN:
@@ -120,10 +119,9 @@ def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:
     return found
 
 
-def _without_recurring(newest_first: Sequence[Said]) -> list[Said]:
-    """Of the messages that keep coming (see `recurring.py`), only the newest stays."""
+def _without_recurring(newest_first: Sequence[Said], least: int) -> list[Said]:
+    """Of `least` or more messages of one shape (see `recurring.py`), only the newest stays."""
     shapes = [traits_of(each.content)[0] // SHAPE for each in newest_first]
-    least = min(MIN_RECURRENCES, max(len(shapes) // 2, 2))  # a summary quotes only a few
     counts = Counter(shapes)
     return [
         each

@@ -2,7 +2,8 @@
 
 Messages are the same if they differ at most in their numbers and dates. The newest one stands for
 all, unless the prompt tells them apart: "Invoice 1042 is paid" stays for a prompt with 1042 in it,
-and so does the last one of a period that the prompt names.
+and so does the last one of a period that the prompt names. Of the short replies to such a message,
+the newest stays, and so does each different one that the recall has found.
 """
 
 from __future__ import annotations
@@ -13,7 +14,8 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from node.contexts.columns import NONE, Mask, ScopePlaces, column_at, places_in, previous_turns
+from node.contexts.columns import NONE, Places, ScopePlaces, column_at, places_in, previous_turns
+from node.contexts.tables import View
 from storage.kernels.tables import Scope
 from storage.kernels.words import word_bits
 from storage.row_table import ENDS_IN_QUESTION, OWN_WORDS, shapes_of
@@ -22,15 +24,16 @@ from storage.text.question import Question
 from storage.text.quotes import MAX_ANSWER_CHARS
 from storage.text.traits import LENGTH
 
-MIN_RECURRENCES: Final = 5
-"""Fewer messages of one shape are more likely to be different facts."""
+MIN_RECURRENCES: Final = 12
+"""Fewer messages of one shape are more likely to be facts, such as the classes of a week."""
 MIN_RECURRING_CHARS: Final = 12
 """A shorter one, such as "yes", means something else each time."""
 
 
-def are_superfluous(scope: Scope, places: ScopePlaces, questions: Sequence[Question]) -> Mask:
-    """Mark the earlier occurrences of recurring messages, and of the short replies to them."""
-    is_superfluous = np.zeros(len(places), np.bool_)
+def recurrences(view: View, places: ScopePlaces, questions: Sequence[Question]) -> Places:
+    """For each row, the number of messages that it stands for; 0 if another one stands for it."""
+    scope = view.scope
+    counts = np.ones(len(places), np.intp)
     traits = column_at(scope, "traits", places)
     by_user = traits & OWN_WORDS > 0
     # An assistant's question stays for the sake of each answer to it.
@@ -38,7 +41,7 @@ def are_superfluous(scope: Scope, places: ScopePlaces, questions: Sequence[Quest
     may_recur = (traits & LENGTH > MIN_RECURRING_CHARS) & ~is_question
     shapes = shapes_of(traits)
     if not len(_frequent(shapes[may_recur])):  # the usual case
-        return is_superfluous
+        return counts
 
     positions = column_at(scope, "positions", places)
     previous = previous_turns(column_at(scope, "sequences", places), positions)
@@ -50,19 +53,25 @@ def are_superfluous(scope: Scope, places: ScopePlaces, questions: Sequence[Quest
     )
     groups[is_answer] += shapes[previous[is_answer]]
     recurs = may_recur & np.isin(groups, _frequent(groups[may_recur]))
-    # The replies to a poll count as one, however they are worded, unless the user took one up.
     is_reply = ~by_user & has_previous & (recurs & by_user)[previous]
     is_reply &= traits & LENGTH <= PASSAGE_BYTES
-    is_reply[previous[is_answer & ~recurs]] = False
-    groups[is_reply] = ~groups[previous[is_reply]]
+    is_reply[previous[is_answer & ~recurs]] = False  # the user has taken it up
+    is_found = np.isin(places, view.given)
+    is_routine = is_reply & ~is_found & ~recurs
+    groups[is_routine] = ~groups[previous[is_routine]]
 
     members = places_in(recurs | is_reply)
+    if not len(members):
+        return counts
     created = column_at(scope, "created", places[members])
     keys = [groups[members], *_marks_of_prompt(scope, places[members], created, questions)]
     order = np.lexsort((positions[members], created, *keys))
     has_later_equal = np.logical_and.reduce([key[order[:-1]] == key[order[1:]] for key in keys])
-    is_superfluous[members[order[:-1][has_later_equal]]] = True
-    return is_superfluous
+    counts[members[order[:-1][has_later_equal]]] = 0
+    newest = np.append(places_in(~has_later_equal), len(order) - 1)
+    counts[members[order[newest]]] = np.diff(newest, prepend=-1)
+    counts[is_routine] = counts[is_routine] > 0  # they need not be alike
+    return counts
 
 
 def _frequent(values: NDArray[Any]) -> NDArray[Any]:

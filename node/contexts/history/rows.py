@@ -6,9 +6,9 @@ from typing import Final
 
 import numpy as np
 
-from node.contexts.columns import Mask, ScopePlaces, column_at, highest
+from node.contexts.columns import Mask, ScopePlaces, column_at, highest, id_of
 from node.contexts.history.candidates import Candidates, Columns
-from node.contexts.history.recurring import are_superfluous
+from node.contexts.history.recurring import recurrences
 from node.contexts.tables import MAX_NEWEST, Tables, View
 from node.contexts.work.team_rows import TeamReader
 from node.contexts.work.team_turns import Team
@@ -41,6 +41,8 @@ class CandidateReader:
         self._filters = tables.filters
         self._queries = tables.queries
         self._team = team
+        self.recurrences: dict[MemoryId, int] = {}
+        """For a candidate that stands for several recurring messages, their number."""
 
     async def read_columns(self) -> Candidates:
         """The candidates. Only the given ones have been read."""
@@ -68,9 +70,11 @@ class CandidateReader:
     def _columns(self, view: View) -> Columns:
         scope, given, unindexed = view
         history = self._history(scope, unindexed)
-        is_superfluous = are_superfluous(scope, history, [each.question for each in self._queries])
-        superfluous = history[is_superfluous]
-        history = history[~is_superfluous]
+        counts = recurrences(view, history, [each.question for each in self._queries])
+        standing_for_more = map(id_of, scope.memories_at(history[counts > 1]))
+        self.recurrences = dict(zip(standing_for_more, counts[counts > 1].tolist(), strict=True))
+        superfluous = history[counts == 0]
+        history = history[counts > 0]
         is_whole = len(history) <= MAX_NEAREST
         if not is_whole:
             history = self._nearest_and_newest(scope, history)

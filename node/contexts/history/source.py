@@ -51,6 +51,7 @@ class History:
         )
         reader = CandidateReader(draft.tables, TeamReader(draft) if has_team else None)
         candidates = await reader.read_columns()
+        draft.entries.recurrences.update(reader.recurrences)
         team = await reader.read_team()
         if team is not None:
             await draft.read_conflicts(turn for run in team.runs for turn in run.records.values())

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from msgspec import structs
 
 from node.api.operation import Call
+from node.contexts.go_ahead import is_go_ahead
 from node.contexts.hits import combined_score
 from node.contexts.request import hidden_turns
 from node.contexts.small_talk import is_pleasantry
@@ -21,17 +22,11 @@ from node.search.query import RecallQuery, reads_graph
 from node.search.recall import RecallResult
 from node.search.traversal import walk_from
 from storage.conversations import TURN, ConversationKey, conversation_key
-from storage.model import NO_DETAILS, Resident
-from storage.row_table import is_ordered
-from storage.rows.memory import memory_lists
+from storage.model import Resident
 from storage.rows.memory.sessions import Session
-from storage.text.languages import words_of
-from storage.text.quotes import closing_question
 
 TURN_END_CHARS: Final = 200
 """Characters of each of the last turns that are searched for with a follow-up."""
-MAX_GO_AHEAD_BYTES: Final = 18
-"""In UTF-8, in which scripts are more alike than by their characters."""
 
 
 class Searched(NamedTuple):
@@ -55,7 +50,7 @@ async def search_for_prompt(
     query = query_of(call, recall_input)
     query = structs.replace(query, hidden_turns=hidden_turns(hidden), is_for_context=True)
     found = await _recall_for_prompt(call, recall_input, query)
-    if await _is_go_ahead(call, query, found):
+    if await is_go_ahead(call.services.search, query, found):
         query = structs.replace(query, query="")
         found = replace(found, hits=(), prepared=None)
     recalls = [found, *await _recall_without_general(call, query, found)]
@@ -75,33 +70,6 @@ async def _recall_for_prompt(
     walk = walk_from(query.agent, "", (), recall_input.folder)
     await walk.run(search)
     return RecallResult((), walk=tuple(walk.claims))
-
-
-async def _is_go_ahead(call: Call, query: RecallQuery, found: RecallResult) -> bool:
-    """Whether the prompt is a word such as "weiter" or "好的", and so has no subject.
-
-    Its language does not matter: it is very short, and was answered before as a whole message. A
-    few words that also occur within other texts, such as "shopping list", do name a subject.
-    """
-    prompt = query.query
-    if len(prompt.encode()) > MAX_GO_AHEAD_BYTES or closing_question(prompt):
-        return False
-    words = words_of(prompt)
-    echoes = []
-    for hit in found.hits:
-        said = words_of(hit.memory.content[:TURN_END_CHARS])
-        if said == words:
-            echoes += [hit.memory] if is_ordered(hit.memory) else []
-        elif len(words) > 1 and f" {' '.join(words)} " in f"{' '.join(said)} ":
-            return False
-    if not echoes:
-        return False
-    search = call.services.search
-    viewer = search.agents.viewer(query.agent)
-    around = await search.db.read(memory_lists.around, echoes, 1, viewer, search.now())
-    positions = [(each.details or NO_DETAILS).position or 0 for each in echoes]
-    pairs = zip(positions, around, strict=True)
-    return any((row.position or 0) > position for position, rows in pairs for row in rows)
 
 
 async def _recall_best_conversation(

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from node.contexts.columns import Mask, highest, id_of, places_in
+from node.contexts.columns import Mask, Places, highest, id_of, places_in
 from node.contexts.draft import Draft
 from node.contexts.hits import CLEAR_RELEVANCE, combined_score
 from node.contexts.tables import View
@@ -21,6 +21,7 @@ from node.contexts.work.subject import Scores, Subject, recency_factors, saturat
 from storage.filters import in_repository
 from storage.model import NO_DETAILS, MemoryId, to_ms
 from storage.postgres.pool import Tx
+from storage.row_table import ENDS_IN_QUESTION
 from storage.text.passage_pool import PASSAGE_BYTES, PassagePool
 from storage.text.passages import keywords_of, searched_words
 from storage.text.question import Words
@@ -49,6 +50,8 @@ class _Shortlist(NamedTuple):
     """The exchanges that may be close to a prompt. The arrays have a row for each."""
 
     runs: list[Run]
+    least_bytes: Places
+    """Of their answers, in UTF-8, by which scripts are more alike than by their characters."""
     held: Mask
     saturation: Scores
     recency: Scores
@@ -89,8 +92,9 @@ def _shortlist(draft: Draft, subject: Subject, allowance: Allowance, view: View)
     # answers a prompt that asks for just that, even if the reply was only "Noted."
     answers_prompt = shared_words == subject.prompt_words
     answers_prompt &= draft.tables.queries[0].question.is_sentence
-    may_be_short = answers_prompt | (exchanges.rows["traits"][exchanges.starts] & ASKS > 0)
-    is_offered &= exchanges.answer_chars >= np.where(may_be_short, 1, MIN_OUTCOME_CHARS)
+    asks = exchanges.rows["traits"][exchanges.starts] & (ASKS | ENDS_IN_QUESTION) > 0
+    least_bytes = np.where(answers_prompt | asks, 1, MIN_OUTCOME_CHARS)
+    is_offered &= 3 * exchanges.answer_chars >= least_bytes  # a Chinese character has three
 
     offered = places_in(is_offered)
     mean_chars = max(exchanges.chars.sum() / max(len(held), 1), MAX_TYPED_CHARS)
@@ -102,7 +106,14 @@ def _shortlist(draft: Draft, subject: Subject, allowance: Allowance, view: View)
     possible = places_in(best_possible >= allowance.least_score)
     chosen = highest(possible, likely[possible], READ_EXCHANGES)
     runs = [exchanges.run(at, 1.0, {}, subject.words) for at in offered[chosen].tolist()]
-    return _Shortlist(runs, held[offered[chosen]], saturations[chosen], recency[chosen], weights)
+    return _Shortlist(
+        runs,
+        least_bytes[offered[chosen]],
+        held[offered[chosen]],
+        saturations[chosen],
+        recency[chosen],
+        weights,
+    )
 
 
 def _scores(listed: _Shortlist, runs: Sequence[Run], subject: Subject) -> Scores:
@@ -112,7 +123,12 @@ def _scores(listed: _Shortlist, runs: Sequence[Run], subject: Subject) -> Scores
     counts = np.maximum(counts, 1) * listed.held  # the index also knows words such as "a.py"
     impacts = (K1 + 1) * counts / (counts + listed.saturation[:, np.newaxis])
     scores: Scores = np.einsum("ij,j->i", impacts, listed.weights) * listed.recency
-    return scores * [bool(each) for each in texts]
+    return scores * (np.array([*map(_answer_bytes, runs)]) >= listed.least_bytes)
+
+
+def _answer_bytes(run: Run) -> int:
+    answers = (turn for place, turn in run.records.items() if place and not is_request(turn))
+    return sum(len(each.content.encode()) for each in answers)
 
 
 async def add_exchanges_of_hits(draft: Draft) -> None:

@@ -107,7 +107,7 @@ def _telling_turns(exchanges: Exchanges, turns: Places) -> list[int]:
 def _is_worth_telling(draft: Draft, turns: Sequence[Resident]) -> bool:
     if any(has_secret(each.content) for each in turns):
         return False
-    if len(turns[-1].content) >= MIN_OUTCOME_CHARS:
+    if len(turns[-1].content.encode()) >= MIN_OUTCOME_CHARS:
         return True
     # The profile has a rule already.
     said = " ".join(quotation(each.content) for each in turns if each.id not in draft.profile)

@@ -23,6 +23,7 @@ from node.contexts.work.team_turns import BEST_CONVERSATIONS
 from node.contexts.work.values import NOVELTY_WEIGHT, TurnSignals, passage_values
 from node.sessions.summaries import quotation
 from storage.model import NO_DETAILS, AgentId, Resident
+from storage.text.compare.retractions import is_objection
 from storage.text.passage_pool import PassagePool
 from storage.text.passages import best_parts, keywords_of, quote_parts
 from storage.text.question import Words
@@ -129,7 +130,8 @@ class RunPassages:
     def add_with_requests(self, count: int) -> None:
         """Add each run whole or not at all: its request, and `count` passages of its answers.
 
-        A run is left out if the model has those passages from an earlier context.
+        An objection to those answers comes with them. A run is left out if the model has those
+        passages from an earlier context.
         """
         pool = self._pool
         for number in self._openings:
@@ -139,6 +141,7 @@ class RunPassages:
                 self._chosen[at] = pool.fingerprints.item(at)
             answers = [self._entry(turn, parts) for turn, parts in quoted.items()]
             requests = {self._openings[number], *map(self._request_before, quoted)}
+            requests.update(self._objections(number, after=max(quoted, default=len(self._turns))))
             beginnings = {at: quotation(self._turns[at].content) for at in sorted(requests)}
             if self._draft.unseen(answers) and not any(map(has_secret, beginnings.values())):
                 asked = [self._entry(at).quoting(text) for at, text in beginnings.items()]
@@ -166,6 +169,16 @@ class RunPassages:
         yield from filter(
             self._is_worth_showing, passages[(-values).argsort(kind="stable")].tolist()
         )
+
+    def _objections(self, number: int, after: int) -> list[int]:
+        later = (
+            at for at in range(after + 1, len(self._turns)) if self._conversations[at] == number
+        )
+        return [
+            at
+            for at in later
+            if is_request(self._turns[at]) and is_objection(self._turns[at].content)
+        ]
 
     def _request_before(self, answer: int) -> int:
         """The last request before a turn, such as "yes, the second"; of a long one, its start."""

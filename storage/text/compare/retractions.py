@@ -16,7 +16,7 @@ from typing import Final
 from storage.text.compare.wording import reports_change, topics_of
 from storage.text.languages import words_of
 from storage.text.lexicon import ANY_NEGATIONS, CORRECTING, FILLERS
-from storage.text.quotes import is_short
+from storage.text.quotes import MAX_ANSWER_CHARS, is_short
 from storage.text.sentences import split_sentences
 from storage.text.terms import verdict_cache
 
@@ -40,6 +40,12 @@ def may_retract(later: str, earlier: str, /) -> bool:
             if is_tied or is_short(later):
                 return True
     return False
+
+
+def is_objection(text: str) -> bool:
+    """Whether a message rejects what was just done, as "no, revert that" does."""
+    opening = words_of(text[:MAX_ANSWER_CHARS])[:OPENING_WORDS]
+    return not (ANY_NEGATIONS.isdisjoint(opening[:1]) and CORRECTING.isdisjoint(opening))
 
 
 def _negated(text: str) -> set[str]:

@@ -45,6 +45,7 @@ async def test_a_poll_counts_once(edge, ending, tier):
         found = await text(edge, prompt)
         assert ("sesame" in found, "boiler" in found, found.count(POLL)) == (True, True, 1)
         assert sum(map(found.count, REPLIES)) <= len(REPLIES)
+        assert "[the last of 200 like it]" in found
 
 
 async def test_the_prompt_tells_recurring_messages_apart(edge):
@@ -55,20 +56,21 @@ async def test_the_prompt_tells_recurring_messages_apart(edge):
 
 
 async def test_the_one_reply_to_a_poll_that_reports_something_is_found(edge):
-    replies = [REPLIES[0]] * 5 + ["The passport runs out soon."] + [REPLIES[0]] * 5
+    replies = [REPLIES[0]] * 9 + ["Disk failure on db2, replace the drive."] + [REPLIES[0]] * 9
     await talk(edge, "polls", [(POLL, each) for each in replies])
-    assert "runs out soon" in await text(edge, "Was there anything about my passport?")
+    assert "Disk failure" in await text(edge, "Did anything go wrong with the hardware?")
 
 
 async def test_a_few_values_of_one_fact_and_equal_answers_to_other_questions_all_stay(edge):
-    await talk(edge, "rent", [(f"The rent is now {900 + n} euros.", "Noted.") for n in range(3)])
-    foods = ("celery", "mustard", "lupin", "prawns", "sesame", "walnuts")
+    await talk(edge, "rent", [(f"The rent is now {900 + n} euros.", "Noted.") for n in range(7)])
+    foods = ("celery", "mustard", "lupin", "prawns", "sesame", "walnuts", "eggs", "milk", "soy")
+    foods += ("wheat", "fish", "peanuts", "kiwi")
     turns = [
         each for food in foods for each in (f"Are you allergic to {food}?", "Yes, I am afraid so")
     ]
     await say(edge, DAYS[0], "hello", *turns)
     found = await text(edge, "What can I afford to eat?")
-    assert all(each in found for each in (*foods, "900", "901", "902")), found
+    assert all(each in found for each in (*foods, "900", "903", "906")), found
 
 
 @pytest.mark.parametrize(
@@ -127,17 +129,34 @@ async def test_a_statement_never_comes_without_its_correction(edge, said, correc
     assert all(shown)
 
 
-@pytest.mark.parametrize("word", ["weiter", "好的", "да", "mach weiter"])
+@pytest.mark.parametrize("word", ["weiter", "好的", "да", "mach weiter", "続けてください"])
 async def test_a_word_of_agreement_brings_back_nothing(edge, word):
-    await say(edge, DAYS[0], "Write a tale", "Once there was a badger.", word, "The badger sailed.")
+    tale = [
+        "Once there was a badger.",
+        word,
+        "The badger sailed.",
+        word,
+        f"{word}, a badger it is.",
+    ]
+    await say(edge, DAYS[0], "Write a tale", *tale[:3], *(tale[3:] if len(word) > 6 else ()))
     await say(edge, DAYS[1], "I'm allergic to sesame.", "Noted.")
     found = await text(edge, word, session=None)
     assert ("sesame" in found, "badger" in found) == (True, False)
 
 
-async def test_a_few_words_that_name_a_subject_still_find_it(edge):
-    await say(edge, DAYS[0], "Put leeks on my shopping list", "Done.", "shopping list", "Leeks.")
-    assert "Put leeks" in await text(edge, "shopping list", session=None)
+@pytest.mark.parametrize(
+    "turns",
+    [
+        ("Lisbon", "Stay at the Memmo."),
+        ("hi", "Hello!", "Lisbon", "In Lisbon, stay at the Memmo."),
+        ("I fly to Lisbon in May", "Nice.", "Lisbon", "Stay at the Memmo."),
+        ("hi", "Hello!", "best hotel", "Stay at the Memmo."),
+        ("hi", "Hello!", "东京酒店", "Stay at the Memmo."),
+    ],
+)
+async def test_a_few_words_that_name_a_subject_still_find_it(edge, turns):
+    await say(edge, DAYS[0], *turns)
+    assert "Memmo" in await text(edge, turns[-2], session=None)
 
 
 async def test_spare_room_stays_empty_rather_than_take_remarks(edge):

@@ -133,6 +133,26 @@ async def test_the_answer_to_a_forgotten_request_is_given_to_no_other(shop):
     assert await lines(shop, ASKED) == []
 
 
+@pytest.mark.parametrize(
+    ("next_request", "is_given"), [("no, revert that", True), ("Now the footer is not dark", False)]
+)
+async def test_an_outcome_comes_with_the_objection_that_followed_it(shop, next_request, is_given):
+    await work(shop, "vat", *ROUNDING, next_request, "Done.")
+    found = await lines(shop, ASKED)
+    assert f"assistant: {ROUNDING[1]}" in found
+    assert (f"user: {next_request}" in found) is is_given
+
+
+@pytest.mark.parametrize("asked", ["为什么登录页面加载很慢？", "请加快登录页面的加载速度"])
+async def test_a_chinese_answer_needs_fewer_characters(shop, asked):
+    answer = (
+        "登录页面加载很慢的原因是它同步下载了一个很大的字体文件。我已经把字体改为异步加载，"
+        "并且只保留常用的字符。现在页面在一秒之内就能显示出来，测试也都通过了。"
+    )
+    await work(shop, "login", asked, answer)
+    assert await lines(shop, asked) == [f"user: {asked}", f"assistant: {answer}"]
+
+
 async def test_an_exchange_is_given_once(shop):
     await work(shop, "vat", *ROUNDING)
     keys = [each["key"] for each in (await context(shop, ASKED))["parts"]]

@@ -55,6 +55,12 @@ def test_a_statement_lapses_when_its_time_is_over(text, holds_days, lapsed_days)
         "Always use this time zone.",
         "I don't like mushrooms, so suggest something for tonight.",
         "I prefer trains, yet I fly a lot.",
+        "Not just this once, always answer in German.",
+        "This time I mean it: never use emojis.",
+        "I'm on blood thinners at the moment.",
+        "I work as a teacher at the Fourth of July School.",
+        "I'm a simple yet demanding cook.",
+        "My wedding day is 12 June.",
         "Ich wohne seit gestern in Graz.",
     ],
 )

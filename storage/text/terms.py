@@ -121,7 +121,7 @@ _SCRIPTS: Final = (
 """First and last character of a script, and the language whose stemmer is used for it."""
 
 _STOP_SETS: Final = [(name, frozenset(words.split())) for name, words in _STOP_WORDS.items()]
-_ANY_STOP_WORD: Final = frozenset(" ".join(_STOP_WORDS.values()).split())
+ANY_STOP_WORD: Final = frozenset(" ".join(_STOP_WORDS.values()).split())
 _ONLY_ENGLISH: Final = _STOP_SETS[0][1].difference(*(words for _, words in _STOP_SETS[1:]))
 _STEMMERS: Final = {
     name: Stemmer.Stemmer(name, 0)  # without a cache, which would keep words of erased texts
@@ -395,7 +395,7 @@ def main_stems(text: str, most: int) -> list[str]:
 
 def language_of(pieces: Collection[str]) -> str | None:
     """The language with the most stop words among `pieces`; None for fewer than two, or a tie."""
-    distinct = _ANY_STOP_WORD.intersection(pieces)
+    distinct = ANY_STOP_WORD.intersection(pieces)
     if len(distinct) < 2:
         return None
     if distinct <= _ONLY_ENGLISH:

@@ -40,6 +40,7 @@ class Corrections:
             may_revise & candidates.by_user & candidates.is_own & is_quotable
         )
         self._suspects: dict[int, list[int]] = {}
+        self._confirmed: dict[int, list[int]] = {}
 
     def suspects(self, statements: Places) -> list[int]:
         """The candidates that must be read to know the corrections of these."""
@@ -59,12 +60,17 @@ class Corrections:
 
     def of(self, at: int) -> list[int]:
         """The corrections of a candidate, and theirs in turn."""
-        memories = self._candidates.memories
-        suspects = [each for each in self._suspects.get(at, ()) if each in memories]
-        if not suspects:
+        if at not in self._suspects:
             return []
+        if at not in self._confirmed:
+            self._confirmed[at] = self._confirm(at)
+        return self._confirmed[at]
+
+    def _confirm(self, at: int) -> list[int]:
+        memories = self._candidates.memories
+        suspects = [each for each in self._suspects[at] if each in memories]
         text = memories[at].content
         statements = statements_of(memories[at].details or NO_DETAILS, text)
         stated = ". ".join(text[each.start : each.end] for each in statements) or text
         found = [later for later in suspects if may_retract(memories[later].content, stated)]
-        return [each for later in found for each in (later, *self.of(later))]
+        return list(dict.fromkeys(each for later in found for each in (later, *self.of(later))))

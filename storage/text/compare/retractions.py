@@ -11,34 +11,39 @@ These rules are loose, since they hide nothing. They only make a context show bo
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import Final
 
-from storage.text.compare.wording import reports_change, topics_of
+from storage.text.compare.wording import PREFIX, WITHOUT_TOPIC, reports_change
 from storage.text.languages import words_of
 from storage.text.lexicon import ANY_NEGATIONS, CORRECTING, FILLERS
 from storage.text.quotes import MAX_ANSWER_CHARS, is_short
 from storage.text.sentences import split_sentences
-from storage.text.terms import verdict_cache
+from storage.text.terms import ANY_STOP_WORD, verdict_cache
 
 NEGATED_WORDS: Final = 2
 """A negation applies to at most this many content words after it."""
 OPENING_WORDS: Final = 4
+_NO_TOPICS: Final = WITHOUT_TOPIC | ANY_STOP_WORD | ANY_NEGATIONS
 _CLAUSE_END: Final = re.compile(r"[,;:.!?\n]")
 
 
 @verdict_cache
 def may_retract(later: str, earlier: str, /) -> bool:
     """Whether `later` reads as a correction of `earlier`, given that their meanings are close."""
-    topics = topics_of(earlier)
-    shared = topics & topics_of(later)
-    if shared & (_negated(later) ^ _negated(earlier)):
+    topics = _topics(words_of(earlier))
+    shared = topics & _topics(words_of(later))
+    if shared and shared & (_negated(later) ^ _negated(earlier)):
         return True
+    if not (shared or is_short(later)):
+        return False
     for sentence in filter(is_short, split_sentences(later)):
-        says_so = not CORRECTING.isdisjoint(words_of(sentence)[:OPENING_WORDS])
-        if says_so or (reports_change(sentence) and not sentence.endswith("?")):
-            is_tied = shared if says_so else topics & topics_of(sentence)
-            if is_tied or is_short(later):
-                return True
+        words = words_of(sentence)
+        if not CORRECTING.isdisjoint(words[:OPENING_WORDS]):
+            return True
+        is_tied = is_short(later) or topics & _topics(words)
+        if is_tied and not sentence.endswith("?") and reports_change(sentence):
+            return True
     return False
 
 
@@ -56,4 +61,9 @@ def _negated(text: str) -> set[str]:
         for at, word in enumerate(words, 1):
             if word in ANY_NEGATIONS:
                 negated += words[at : at + NEGATED_WORDS]
-    return topics_of(" ".join(negated))
+    return _topics(negated)
+
+
+def _topics(words: Iterable[str]) -> set[str]:
+    """The beginnings of the content words, which take far less time than their stems."""
+    return {each[:PREFIX] for each in words if len(each) > 2 and each not in _NO_TOPICS}

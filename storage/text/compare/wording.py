@@ -20,24 +20,25 @@ _FRAME: Final = word_set(
     "habite usuario usuário utente vive gebruiker woont пользователь живёт 用户 ユー ーザ ザー"
 )
 """Words with which models turn any value into a sentence."""
-_WITHOUT_TOPIC: Final = frozenset(
+WITHOUT_TOPIC: Final = frozenset(
     form
     for word in _FRAME | FILLERS | NEUTRAL | LIKING | THIRD_PERSONS
     for form in (word, stem(word, ENGLISH), *main_stems(word, MAX_STEMS))
 )
+_CHANGES: Final = " ".join(each.changes for each in LANGUAGES)
 _NUMBER: Final = re.compile(r"\d+")
 _INNER_WORD: Final = re.compile(r"(?<=[^.!?] )[^\W\d_]{2,}")
 
 
 def has_topic(forms: Iterable[str]) -> bool:
     """Whether the word with these forms tells something by itself, unlike "takes" or "user"."""
-    return _WITHOUT_TOPIC.isdisjoint(forms)
+    return WITHOUT_TOPIC.isdisjoint(forms)
 
 
 def topics_of(text: str) -> set[str]:
     """The stems that tell what a text or a key is about; numbers are not among them."""
     stems = main_stems(_NUMBER.sub(" ", text.replace("_", " ")), MAX_STEMS)
-    return {each for each in stems if len(each) > 2 or has_unspaced(each)} - _WITHOUT_TOPIC
+    return {each for each in stems if len(each) > 2 or has_unspaced(each)} - WITHOUT_TOPIC
 
 
 def numbers_in(text: str) -> set[str]:
@@ -73,4 +74,4 @@ def are_related(one: str, other: str) -> bool:
 def reports_change(text: str) -> bool:
     """Whether a text has a word such as "moved" or "no longer"."""
     words = [each for each in words_of(text) if each not in EVENTS]
-    return any(has_phrase(language.changes, words) for language in LANGUAGES)
+    return has_phrase(_CHANGES, words)

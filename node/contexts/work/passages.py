@@ -128,7 +128,7 @@ class RunPassages:
         return 0.0 if hit is None else hit.share
 
     def add_with_requests(self, count: int) -> None:
-        """Add each run whole or not at all: its request, and `count` passages of its answers.
+        """Add each run whole or not at all: its request, and up to `count` passages of answers.
 
         An objection to those answers comes with them. A run is left out if the model has those
         passages from an earlier context.
@@ -148,7 +148,7 @@ class RunPassages:
                 self._packing.add([*asked, *answers])
 
     def _passages_of_answers(self, number: int) -> Iterator[int]:
-        """The beginning of a run's outcome, and then its other passages by descending value.
+        """The beginning of a run's outcome, and then the passages that match the prompt better.
 
         An answer usually begins with its result. Short messages on the way only announce steps.
         """
@@ -164,11 +164,11 @@ class RunPassages:
         outcome = outcome_among(answers)
         substantial = [each.turn for each in answers if each.chars >= MIN_OUTCOME_CHARS]
         passages = places_in(np.isin(pool.texts, [outcome, *substantial]))
-        values = self._first_values[passages]
-        values[places_in(pool.texts[passages] == outcome)[:1]] = np.inf
-        yield from filter(
-            self._is_worth_showing, passages[(-values).argsort(kind="stable")].tolist()
-        )
+        beginning = passages[pool.texts[passages] == outcome][:1]
+        matches = pool.matches()
+        better = passages[matches[passages] > matches[beginning].sum()]
+        better = better[(-self._first_values[better]).argsort(kind="stable")]
+        yield from filter(self._is_worth_showing, [*beginning.tolist(), *better.tolist()])
 
     def _objections(self, number: int, after: int) -> list[int]:
         later = (

@@ -17,6 +17,7 @@ from node.contexts.draft import Draft
 from node.contexts.entries import Entries
 from node.contexts.history.recurring import MIN_RECURRENCES
 from node.contexts.packing import Entry
+from node.contexts.request import is_own_turn
 from node.contexts.secret_texts import has_secret
 from node.contexts.standing import Standing, declared_profile
 from node.contexts.tables import View
@@ -65,6 +66,7 @@ async def read_rules(draft: Draft) -> list[Entry]:
     statements: dict[str, Standing] = {}
     for memory in records:
         is_open = memory.id not in profile and memory.agent_id == entries.agent.id
+        is_open = is_open and not is_own_turn(memory, draft.hidden)
         if is_open and (statement := _statement(entries, memory, is_answer=memory.id in answers)):
             statements.setdefault(" ".join(words_of(statement.text)), statement)
     quoted = {each.memory.id: each for each in statements.values()}

@@ -29,7 +29,8 @@ RECENT_BONUS: Final = 0.4
 RECENT_MS: Final = 2 * DAY_MS
 """The time in which the bonus falls to about a third."""
 UNSEEN_EXCHANGES: Final = 100
-"""Rarity is counted as if there were this many more, so that a new repository has rare words."""
+"""A word's first exchange counts as one among this many more, so that a new repository has rare
+words. Its further ones count among a tenth as many, so that "fix" and "test" soon become common."""
 MAX_WORDS: Final = 64
 """The kernels tell this many apart. The prompt may take three quarters of them."""
 
@@ -51,7 +52,9 @@ class Subject:
     def weights(self, held: Mask) -> Scores:
         """The weight of each word, given a row for each exchange with the words that it has."""
         spreads = np.count_nonzero(held, axis=0)
-        rarities = np.log((len(held) + UNSEEN_EXCHANGES + 1) / (spreads + 0.5))
+        of_first = (np.minimum(spreads, 1) + 0.5) / (len(held) + UNSEEN_EXCHANGES)
+        of_further = np.maximum(spreads - 1, 0) / (len(held) + UNSEEN_EXCHANGES / 10)
+        rarities = -np.log(np.minimum(of_first + of_further, 1))
         is_of_prompt = np.arange(len(self.words)) < self.prompt_words
         of_prompt = _damped(rarities * is_of_prompt)
         return of_prompt + LAST_TURNS_WEIGHT * _damped(rarities * self._is_of_last_turns)

@@ -166,6 +166,11 @@ async def test_neither_the_own_session_nor_another_repository_is_quoted(shop):
     assert await lines(shop, ASKED) == []
 
 
+async def test_a_rule_is_not_repeated_to_the_session_that_states_it(shop):
+    await work(shop, "now", "Always use pnpm here.", days_ago=0.01)
+    assert await lines(shop, "Always use pnpm here.") == []
+
+
 async def test_a_later_prompt_gets_less_than_a_new_task(shop):
     for number, kind in enumerate(("credit", "monthly", "printed", "foreign")):
         answer = f"This is about {kind} ones. {ROUNDING[1]}"

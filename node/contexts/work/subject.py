@@ -30,7 +30,7 @@ RECENT_MS: Final = 2 * DAY_MS
 """The time in which the bonus falls to about a third."""
 UNSEEN_EXCHANGES: Final = 100
 """A word's first exchange counts as one among this many more, so that a new repository has rare
-words. Its further ones count among a tenth as many, so that "fix" and "test" soon become common."""
+words. Its further ones count among a quarter as many, so that "fix" and "test" soon are common."""
 MAX_WORDS: Final = 64
 """The kernels tell this many apart. The prompt may take three quarters of them."""
 
@@ -53,7 +53,7 @@ class Subject:
         """The weight of each word, given a row for each exchange with the words that it has."""
         spreads = np.count_nonzero(held, axis=0)
         of_first = (np.minimum(spreads, 1) + 0.5) / (len(held) + UNSEEN_EXCHANGES)
-        of_further = np.maximum(spreads - 1, 0) / (len(held) + UNSEEN_EXCHANGES / 10)
+        of_further = np.maximum(spreads - 1, 0) / (len(held) + UNSEEN_EXCHANGES / 4)
         rarities = -np.log(np.minimum(of_first + of_further, 1))
         is_of_prompt = np.arange(len(self.words)) < self.prompt_words
         of_prompt = _damped(rarities * is_of_prompt)

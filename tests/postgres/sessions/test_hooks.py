@@ -218,7 +218,9 @@ async def test_mcp_calls_see_what_the_hooks_of_their_folder_see(
     assert servers(await call(shop, "recall", query=asked)) == {"heron", "atlas", "old"}
     assert servers(await call(shop, "list_memories")) == {"heron", "atlas", "old"}
     assert len(servers(await call(shop, "recall", query=asked, everywhere=True))) == 5
-    assert "vault" in servers(await fire(prompt(asked, shop, "d"), everywhere=""))
+    by_name = prompt("Is vault the staging server?", shop, "d")
+    assert "vault" not in servers(await fire(by_name))
+    assert "vault" in servers(await fire(by_name | {"session_id": "e"}, everywhere=""))
 
 
 async def test_a_prompt_gets_the_start_that_the_node_missed(

@@ -25,6 +25,8 @@ from storage.text.passages import best_passage, is_one_passage, keywords_of, sea
 from storage.text.standing import NOT_SAID
 
 NEWEST_NOTES: Final = 12
+MIN_NOTE_RELEVANCE: Final = CLEAR_RELEVANCE * 2 / 3
+"""A note is short and was stored on purpose, so missing it costs more than a needless one."""
 
 
 async def matching_notes(draft: Draft) -> list[Entry]:
@@ -60,7 +62,7 @@ def _is_clear_note(hit: RecallHit, prompt: str) -> bool:
     is_summary = (hit.memory.details or NO_DETAILS).source_type == sessions.SUMMARY
     if is_summary or (is_trace(hit.memory.content) and not is_trace(prompt)):
         return False
-    return hit.relevance >= CLEAR_RELEVANCE or is_update(hit) or bool(hit.claim)
+    return hit.relevance >= MIN_NOTE_RELEVANCE or is_update(hit) or bool(hit.claim)
 
 
 async def newest_notes(draft: Draft) -> list[Entry]:

@@ -140,7 +140,7 @@ def record_event(
         last = event.get("last_assistant_message")
         turns = progress.new_turns(transcript, harness, last)
         for who, text, said_at in turns or ():
-            record(who, text, said_ms=milliseconds(said_at))
+            record(who, text, said_ms=progress.after_prompt(milliseconds(said_at)))
         if turns is None and progress.exchange_ms is not None:
             record("retract", since_ms=progress.exchange_ms)  # the request names the fact, too
         progress.is_answering = False

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 KEPT_S = 30 * 86_400
 """How long after its last event a session can be resumed without repeating its contexts."""
 MAX_SHOWN = 5_000
+SPOOLED_WITHIN_MS = 500
+"""A prompt has the time of its file in the spool, which is a little after `exchange_ms`."""
 
 
 class Progress:
@@ -108,6 +110,15 @@ class Progress:
         self._awaits_consent = False
         self._is_withdrawn = False
         self.skip_earlier_lines(transcript)
+
+    def after_prompt(self, said_ms: int | None) -> int | None:
+        """The time to store for a turn of the last exchange, given that in the transcript.
+
+        Contexts pair requests and answers by time, so no clock may put an answer before its prompt.
+        """
+        if said_ms is None or self.exchange_ms is None or said_ms >= self.exchange_ms:
+            return said_ms
+        return self.exchange_ms + SPOOLED_WITHIN_MS
 
     def skip_earlier_lines(self, transcript: str | None) -> None:
         """Leave what the transcript has now to an import."""

@@ -13,7 +13,6 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Iterator
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -42,13 +41,8 @@ def make_repository(folder: Path, remote: str | None = None) -> Path:
     return folder
 
 
-def replay(
-    harness: str, root: Path, *, headless: bool = False, is_live: bool = False
-) -> Iterator[dict[str, Any]]:
-    """The events; meanwhile the transcripts grow in `root / "transcripts"` as they did.
-
-    With `is_live`, each line has the time at which it is written, as the hook's prompts do.
-    """
+def replay(harness: str, root: Path, *, headless: bool = False) -> Iterator[dict[str, Any]]:
+    """The events; meanwhile the transcripts grow in `root / "transcripts"` as they did."""
     make_repository(root / "bank", "git@example.com:norvik/bank.git")
     shop = make_repository(root / "shop", "https://example.com/acme/shop.git")
     git(shop, "worktree", "add", root / "shop-fix")
@@ -62,8 +56,6 @@ def replay(
         if "event" in step:
             yield step["event"]
         else:
-            if is_live and "timestamp" in step["line"]:
-                step["line"]["timestamp"] = datetime.now(UTC).isoformat()
             with (root / "transcripts" / step["file"]).open("a") as file:
                 print(json.dumps(step["line"]), file=file)
 

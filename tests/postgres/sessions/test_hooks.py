@@ -124,7 +124,7 @@ async def test_a_recorded_session_gets_its_own_repository_once(
     fire: Fire, tmp_path: Path, harness: str
 ) -> None:
     received: dict[str, str] = dict.fromkeys(("bank", "shop", "shop-fix"), "")
-    for event in replay(harness, tmp_path, is_live=True):
+    for event in replay(harness, tmp_path):
         if event["hook_event_name"] not in EVENTS[harness]:
             continue
         context = await fire(event, harness=harness)

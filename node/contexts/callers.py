@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.history.source import History
 from node.contexts.work import findings
 from node.contexts.work.earlier_work import add_close_exchanges, add_exchanges_of_hits
@@ -19,7 +19,7 @@ MAX_START_CHARS: Final = 2_300
 """The hook adds a few sentences of its own."""
 
 
-async def fill(draft: Draft) -> None:
+async def fill(draft: ContextDraft) -> None:
     """Fill a context for its caller."""
     if not draft.wanted.is_for_assistant:
         await _fill_for_chat(draft)
@@ -29,7 +29,7 @@ async def fill(draft: Draft) -> None:
         await _fill_for_coding_prompt(draft)
 
 
-async def _fill_for_chat(draft: Draft) -> None:
+async def _fill_for_chat(draft: ContextDraft) -> None:
     """A chat, or an agent of a team. Each context replaces the last, so it may fill its budget."""
     budget = draft.wanted.max_tokens
     packing = draft.packing
@@ -56,7 +56,7 @@ async def _fill_for_chat(draft: Draft) -> None:
     packing.remove(draft.wanted.exclude)
 
 
-async def _fill_for_start(draft: Draft) -> None:
+async def _fill_for_start(draft: ContextDraft) -> None:
     """A coding assistant without a prompt. A rule that does not fit comes with the first prompt."""
     budget = draft.wanted.max_tokens
     if draft.wanted.adds_up:
@@ -70,7 +70,7 @@ async def _fill_for_start(draft: Draft) -> None:
     draft.add_each([*rules, *notes])
 
 
-async def _fill_for_coding_prompt(draft: Draft) -> None:
+async def _fill_for_coding_prompt(draft: ContextDraft) -> None:
     """A coding assistant's prompt. Contexts that add up in its conversation are mostly empty."""
     budget = draft.wanted.max_tokens
     rules = await read_rules(draft)

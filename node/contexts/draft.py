@@ -16,7 +16,7 @@ from node.search.recall import RecallResult
 from storage.model import MemoryId, Resident
 
 
-class Draft:
+class ContextDraft:
     """Holds the one packing to which every source adds its entries.
 
     `recalls` are the results of the prompt's searches; a profile has none. `remote_turns` are

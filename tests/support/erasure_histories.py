@@ -27,7 +27,7 @@ from gossip.drivers.copies.inbound import Inbound, trusted_diff
 from gossip.wire.hello import FEATURES
 from gossip.wire.messages import WantContent
 from node.contexts.callers import fill
-from node.contexts.draft import Draft as ContextDraft
+from node.contexts.draft import ContextDraft
 from node.contexts.entries import Entries
 from node.contexts.packing import Entry
 from node.contexts.request import Background, ContextRequest

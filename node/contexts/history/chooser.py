@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from node.contexts.columns import NONE, Mask, Places, places_in
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.history.offers import ENTRIES_WITH_UPDATE, Offers
 from node.contexts.history.passage_options import PassageOptions
 from node.contexts.history.repeats import Repeats
@@ -50,7 +50,7 @@ class Options(NamedTuple):
 class Chooser:
     """Ranks those candidates of one context that were read, and adds them to its packing."""
 
-    def __init__(self, draft: Draft, offers: Offers) -> None:
+    def __init__(self, draft: ContextDraft, offers: Offers) -> None:
         self._entries = draft.entries
         self._wanted = draft.wanted
         self._packing = draft.packing

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from node.contexts.columns import NONE, Mask, places_in
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.history.candidates import Candidates
 from node.contexts.history.corrections import Corrections
 from node.contexts.history.values import Values
@@ -64,7 +64,7 @@ class Offers:
     """
 
     def __init__(
-        self, draft: Draft, candidates: Candidates, team: Team | None, *, is_early: bool
+        self, draft: ContextDraft, candidates: Candidates, team: Team | None, *, is_early: bool
     ) -> None:
         self._draft = draft
         recalls = draft.recalls

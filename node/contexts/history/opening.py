@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final, NamedTuple, TypeVar
 
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.entries import Entries
 from node.contexts.packing import Entry
 from node.contexts.small_talk import is_pleasantry, is_trace, says_little
@@ -46,7 +46,7 @@ class Opening(NamedTuple):
         return quoted | {each.id for each in self.newest}
 
 
-async def read_opening(tx: Tx, draft: Draft) -> Opening:
+async def read_opening(tx: Tx, draft: ContextDraft) -> Opening:
     """Read the opening, without the summary of the session that the model already has."""
     entries = draft.entries
     filters = draft.wanted.filters

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from itertools import dropwhile, takewhile
 from typing import Final
 
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.entries import Entries
 from node.contexts.history.candidates import Candidates
 from node.contexts.history.corrections import Corrections
@@ -33,7 +33,7 @@ MAX_REPLY_TURNS: Final = 4
 """The reply to a message is within this many turns after it; a long reply is stored in pieces."""
 
 
-def profile_of(draft: Draft, candidates: Candidates, corrections: Corrections) -> Profile:
+def profile_of(draft: ContextDraft, candidates: Candidates, corrections: Corrections) -> Profile:
     """Build the profile from the claims and the candidates that were read."""
     entries = draft.entries
     pinned = [candidates.memories[at] for at in candidates.read_among(candidates.is_pinned)]

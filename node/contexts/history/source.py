@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Final
 
 from node.contexts.columns import NONE
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.history.chooser import Chooser
 from node.contexts.history.offers import Offers
 from node.contexts.history.opening import read_opening, recent_entries, summary_entry
@@ -34,7 +34,7 @@ EARLY_TURNS: Final = 4
 class History:
     """The options of one context. Use `read` to get one."""
 
-    def __init__(self, draft: Draft, reader: CandidateReader, shortlist: Shortlist) -> None:
+    def __init__(self, draft: ContextDraft, reader: CandidateReader, shortlist: Shortlist) -> None:
         self._draft = draft
         self._reader = reader
         self._shortlist = shortlist
@@ -44,7 +44,7 @@ class History:
         self.has_clear_hit = shortlist.offers.has_clear_hit
 
     @classmethod
-    async def read(cls, draft: Draft) -> History:
+    async def read(cls, draft: ContextDraft) -> History:
         """Read the best candidates, and set the draft's profile."""
         has_team = draft.has_search and draft.entries.context.agents.has_colleagues(
             draft.entries.agent

@@ -28,7 +28,7 @@ from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, Time
 from node.api.route import MAX_IMPORT, Route
 from node.contexts.callers import fill
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.entries import Entries
 from node.contexts.history.profile import exchanges_of
 from node.contexts.operations.searches import TURN_END_CHARS, search_for_prompt
@@ -261,7 +261,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
     if key is not None and session is None and may_write:
         session = await _start_if_possible(call, key)
 
-    draft = Draft(entries, wanted, background, searched.recalls, searched.remote_turns)
+    draft = ContextDraft(entries, wanted, background, searched.recalls, searched.remote_turns)
     await fill(draft)
     packing = draft.packing
     if session is not None and may_write:
@@ -306,7 +306,7 @@ async def profile(call: Call, given: ProfileInput) -> UserProfile:
         "", given.max_tokens, sections, now, filters, is_for_assistant=is_for_assistant
     )
     background = Background(claims=await read_claims(entries, filters))
-    draft = Draft(entries, wanted, background)
+    draft = ContextDraft(entries, wanted, background)
     await fill(draft)
     packing = draft.packing
     profile = draft.profile

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from node.contexts.columns import Mask, Places, highest, id_of, places_in
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.hits import CLEAR_RELEVANCE, combined_score
 from node.contexts.tables import View
 from node.contexts.work.exchanges import Exchanges
@@ -59,7 +59,7 @@ class _Shortlist(NamedTuple):
     """For each word."""
 
 
-async def add_close_exchanges(draft: Draft) -> None:
+async def add_close_exchanges(draft: ContextDraft) -> None:
     """Add the few exchanges that are close to the prompt, each as a request with its outcome."""
     prompt = draft.wanted.query
     earlier = list(draft.background.last_turns)
@@ -82,7 +82,9 @@ async def add_close_exchanges(draft: Draft) -> None:
         passages.add_with_requests(allowance.passages)
 
 
-def _shortlist(draft: Draft, subject: Subject, allowance: Allowance, view: View) -> _Shortlist:
+def _shortlist(
+    draft: ContextDraft, subject: Subject, allowance: Allowance, view: View
+) -> _Shortlist:
     exchanges = Exchanges(view, draft)
     held = exchanges.words_held(subject.words)
     weights = subject.weights(held)
@@ -131,7 +133,7 @@ def _answer_bytes(run: Run) -> int:
     return sum(len(each.content.encode()) for each in answers)
 
 
-async def add_exchanges_of_hits(draft: Draft) -> None:
+async def add_exchanges_of_hits(draft: ContextDraft) -> None:
     """For a caller that asks: add passages from the exchanges with relevant hits, as of any run."""
     words = searched_words(draft.tables.queries[0].question.topic_words)
     found = await draft.tables.columns(
@@ -145,7 +147,7 @@ async def add_exchanges_of_hits(draft: Draft) -> None:
         draft.packing.remove(draft.wanted.exclude)
 
 
-def _runs_of_hits(draft: Draft, words: Words, view: View) -> list[Run]:
+def _runs_of_hits(draft: ContextDraft, words: Words, view: View) -> list[Run]:
     exchanges = Exchanges(view, draft)
     hits = exchanges.hits_by_exchange(view.given, draft.hits)
     scores = {
@@ -159,7 +161,7 @@ def _runs_of_hits(draft: Draft, words: Words, view: View) -> list[Run]:
     ]
 
 
-async def _read(draft: Draft, runs: Sequence[Run]) -> list[Run]:
+async def _read(draft: ContextDraft, runs: Sequence[Run]) -> list[Run]:
     """The runs with their records, and with the keys of their sessions."""
     wanted = draft.wanted
     filters = replace(wanted.filters, unassigned=wanted.with_unassigned)
@@ -176,7 +178,7 @@ async def _read(draft: Draft, runs: Sequence[Run]) -> list[Run]:
     return found
 
 
-async def _ids_without_index(draft: Draft, tx: Tx) -> list[MemoryId]:
+async def _ids_without_index(draft: ContextDraft, tx: Tx) -> list[MemoryId]:
     """The newest memories, and the turns around the hits."""
     tables = draft.tables
     newest = await tables.newest_ids(tx)

@@ -19,7 +19,7 @@ import numpy as np
 
 from mnemesh.assistants.speakers import SCRIPT
 from node.contexts.columns import Mask, Places, ScopePlaces, column_at, id_of, places_in
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.hits import RatedHit, RatedHits
 from node.contexts.packing import Conversation
 from node.contexts.request import hidden_turns
@@ -44,7 +44,7 @@ class Exchanges:
     needs the graph's lock, under which `view` was made.
     """
 
-    def __init__(self, view: View, draft: Draft) -> None:
+    def __init__(self, view: View, draft: ContextDraft) -> None:
         self._scope = scope = view.scope
         self._viewer = draft.tables.viewer
         places = _turns_in_repository(scope, draft)
@@ -167,7 +167,7 @@ class Exchanges:
         )
 
 
-def _turns_in_repository(scope: Scope, draft: Draft) -> ScopePlaces:
+def _turns_in_repository(scope: Scope, draft: ContextDraft) -> ScopePlaces:
     wanted = draft.wanted
     places = scope.with_traits(SPOKEN)
     kinds = column_at(scope, "kinds", places)

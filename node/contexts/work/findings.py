@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.entries import Entries
 from node.contexts.request import ContextRequest
 from node.contexts.small_talk import is_pleasantry, is_trace
@@ -24,7 +24,7 @@ READ: Final = 200
 SHOWN: Final = 30
 
 
-def are_due(draft: Draft) -> bool:
+def are_due(draft: ContextDraft) -> bool:
     """Whether the context is for an agent with colleagues, and not for a user."""
     agent = draft.entries.agent
     if agent.user_id is not None or "recent" not in draft.wanted.sections:
@@ -32,7 +32,7 @@ def are_due(draft: Draft) -> bool:
     return draft.entries.context.agents.has_colleagues(agent)
 
 
-async def add(draft: Draft, is_secret: Callable[[Resident], bool]) -> None:
+async def add(draft: ContextDraft, is_secret: Callable[[Resident], bool]) -> None:
     """Add the findings that fit."""
     found = await draft.entries.context.db.read(_read, draft.entries, draft.wanted)
     await draft.read_conflicts(found)

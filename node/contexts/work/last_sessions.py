@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from node.contexts.columns import Places, column_at, id_of, places_in
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.entries import time_of
 from node.contexts.packing import Entry
 from node.contexts.request import hidden_turns
@@ -41,7 +41,7 @@ class _Session(NamedTuple):
     summaries: Sequence[Resident | MemoryId]
 
 
-async def add_last_sessions(draft: Draft) -> None:
+async def add_last_sessions(draft: ContextDraft) -> None:
     """Add an entry for each of the last sessions. They share the room that is left."""
     if "summary" not in draft.wanted.sections:
         return
@@ -62,7 +62,7 @@ async def add_last_sessions(draft: Draft) -> None:
         packing.add(draft.unseen([summary or _excerpts(read(session.turns), most_chars)]))
 
 
-def _last_sessions(draft: Draft, view: View) -> list[_Session]:
+def _last_sessions(draft: ContextDraft, view: View) -> list[_Session]:
     """The agent's sessions that have an answer, the latest first. Some more than are shown."""
     exchanges = Exchanges(view, draft)
     rows = exchanges.rows
@@ -104,7 +104,7 @@ def _telling_turns(exchanges: Exchanges, turns: Places) -> list[int]:
     return list(dict.fromkeys([requests.item(0), last_request, outcome]))
 
 
-def _is_worth_telling(draft: Draft, turns: Sequence[Resident]) -> bool:
+def _is_worth_telling(draft: ContextDraft, turns: Sequence[Resident]) -> bool:
     if any(has_secret(each.content) for each in turns):
         return False
     if len(turns[-1].content.encode()) >= MIN_OUTCOME_CHARS:

@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 
 from node.contexts.columns import column_at, highest, places_in
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.hits import CLEAR_RELEVANCE, is_update
 from node.contexts.packing import Entry
 from node.contexts.secret_texts import has_secret
@@ -29,7 +29,7 @@ MIN_NOTE_RELEVANCE: Final = CLEAR_RELEVANCE * 2 / 3
 """A note is short and was stored on purpose, so missing it costs more than a needless one."""
 
 
-async def matching_notes(draft: Draft) -> list[Entry]:
+async def matching_notes(draft: ContextDraft) -> list[Entry]:
     """The hits that are no turns and that the model has yet to get, the best first.
 
     Without being asked, the context has only clear matches, and no summary beside its turns.
@@ -65,7 +65,7 @@ def _is_clear_note(hit: RecallHit, prompt: str) -> bool:
     return hit.relevance >= MIN_NOTE_RELEVANCE or is_update(hit) or bool(hit.claim)
 
 
-async def newest_notes(draft: Draft) -> list[Entry]:
+async def newest_notes(draft: ContextDraft) -> list[Entry]:
     """The agent's newest notes, those of this repository first. A part of a document is none."""
     if "recent" not in draft.wanted.sections:
         return []
@@ -82,7 +82,7 @@ async def newest_notes(draft: Draft) -> list[Entry]:
     )
 
 
-def _newest(draft: Draft, view: View) -> list[Resident | MemoryId]:
+def _newest(draft: ContextDraft, view: View) -> list[Resident | MemoryId]:
     scope = view.scope
     viewer = draft.tables.viewer
     places = scope.with_traits(LISTED, in_shared_parts=viewer.user_id is None)

@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from node.contexts.columns import places_in
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS, RatedHits
 from node.contexts.packing import Entry
 from node.contexts.request import LAST_TURNS, is_own_turn
@@ -47,7 +47,9 @@ class RunPassages:
     The best run comes first, and `words` are those of the prompt.
     """
 
-    def __init__(self, draft: Draft, runs: Sequence[Run], hits: RatedHits, words: Words) -> None:
+    def __init__(
+        self, draft: ContextDraft, runs: Sequence[Run], hits: RatedHits, words: Words
+    ) -> None:
         self._draft = draft
         self._entries = draft.entries
         self._packing = draft.packing

@@ -13,7 +13,7 @@ from typing import Final
 import numpy as np
 
 from node.contexts.columns import NONE, Mask, ScopePlaces, column_at, id_of
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.entries import Entries
 from node.contexts.history.recurring import MIN_RECURRENCES
 from node.contexts.packing import Entry
@@ -51,7 +51,7 @@ _NAMES_OPTION: Final = re.compile(r"(?<![\w.-])(?:\d|[A-F])(?![\w-]|\.\d)")
 """Finds the 2 in "I like option 2", which is a choice and no preference."""
 
 
-async def read_rules(draft: Draft) -> list[Entry]:
+async def read_rules(draft: ContextDraft) -> list[Entry]:
     """Set the draft's profile; returns the claims and statements that the model has yet to get.
 
     The weightiest come first, and the newest of those.
@@ -82,7 +82,7 @@ async def read_rules(draft: Draft) -> list[Entry]:
     return draft.unseen(each.entry(entries) for each in rules)
 
 
-def _candidates(draft: Draft, view: View) -> list[tuple[Resident | MemoryId, bool]]:
+def _candidates(draft: ContextDraft, view: View) -> list[tuple[Resident | MemoryId, bool]]:
     """What is pinned or may have a rule, the newest first; and whether it answers a question."""
     scope = view.scope
     viewer = draft.tables.viewer
@@ -138,7 +138,7 @@ def _by_neighbours(scope: Scope, places: ScopePlaces) -> tuple[Mask, Mask]:
     return is_long_piece[before] | is_long_piece[after], asks[before]
 
 
-async def _ids_without_index(draft: Draft, tx: Tx) -> list[MemoryId]:
+async def _ids_without_index(draft: ContextDraft, tx: Tx) -> list[MemoryId]:
     tables = draft.tables
     filters = tables.filters
     now = tables.context.now()

@@ -8,7 +8,7 @@ from itertools import pairwise
 import numpy as np
 
 from node.contexts.columns import ScopePlaces, column_at, id_of
-from node.contexts.draft import Draft
+from node.contexts.draft import ContextDraft
 from node.contexts.tables import MAX_NEWEST
 from node.contexts.work.runs import ROW_NAMES, with_records
 from node.contexts.work.team_turns import (
@@ -43,7 +43,7 @@ from storage.text.traits import LENGTH, traits_of
 class TeamReader:
     """Finds the conversations to which a prompt's recalls lead, for a `CandidateReader`."""
 
-    def __init__(self, draft: Draft) -> None:
+    def __init__(self, draft: ContextDraft) -> None:
         self._draft = draft
         self._context = draft.tables.context
         self._viewer = draft.tables.viewer

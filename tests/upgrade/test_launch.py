@@ -10,6 +10,7 @@ import json
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -96,6 +97,14 @@ def is_in_step(one: Member, other: str) -> bool:
     return any(each["name"] == other and each["in_step"] for each in members)
 
 
+def has_run_its_rules(one: Member) -> bool:
+    """Whether the run that was overdue at the start is over; the next one is an hour away."""
+    rules = [each for each in one.http.get("/api/retention")["retention"] if each.get("rule")]
+    last_run = rules[0]["last_run"]
+    an_hour_ago = datetime.now(UTC) - timedelta(hours=1)
+    return last_run is not None and datetime.fromisoformat(last_run) > an_hour_ago
+
+
 def run_texts(user: str | None) -> list[str]:
     return [text for _, _, text in launch.RUN_TURNS[user]]
 
@@ -121,6 +130,8 @@ def test_what_rules_have_deleted_stays_deleted(alone: Member) -> None:
 
 def test_the_rules_still_delete_what_is_due_and_nothing_else(mesh: dict[str, Member]) -> None:
     a, b = mesh.values()
+    # That run would delete the new texts before both nodes are seen to have them.
+    until(lambda: has_run_its_rules(a) and has_run_its_rules(b))
     before = a.texts()
     routine, turn = "The boiler was descaled", "Is the yard open at night?"
     old = {"created_at": launch.LONG_AGO}

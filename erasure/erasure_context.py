@@ -6,7 +6,7 @@ continues after a crash from the last committed state; a database trigger reject
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
@@ -152,6 +152,10 @@ async def _no_user_caches() -> None:
     """Default of `user_closed`."""
 
 
+async def _nothing_borrowed(ids: Sequence[MemoryId]) -> None:
+    """For a node without knowledge graphs."""
+
+
 async def _no_clusters() -> None:
     """Default of `clusters_changed`."""
 
@@ -182,6 +186,8 @@ class ErasureContext:
     Awaited after the commit; may run twice.
     `user_closed` follows it for a user, whose tokens are revoked by then.
 
+    `forget_borrowed` forgets the facts that other agents have derived from some planned memories.
+    It may run twice.
     `clusters_changed` reloads cluster centroids into memory. Awaited after the commit that
     recomputed them; may run twice.
     `checkpoint` is called with the name of each committed state, and with `batch:<step or tier>`
@@ -197,6 +203,7 @@ class ErasureContext:
     software: Software  # version and commit in every certificate, receipt etc.
     scope_closed: Callable[[Scope], Awaitable[None]] = _no_scope_caches
     user_closed: Callable[[], Awaitable[None]] = _no_user_caches
+    forget_borrowed: Callable[[Sequence[MemoryId]], Awaitable[None]] = _nothing_borrowed
     clusters_changed: Callable[[], Awaitable[None]] = _no_clusters
     # Has readers, standbys and replicas confirm an erasure, by id, and returns descriptions of
     # those that did and did not. None if there can be none.

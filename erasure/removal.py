@@ -127,7 +127,10 @@ async def _read_target(tx: Tx, run: ErasureRun) -> Target:
 
 
 async def write_tombstones(ctx: ErasureContext, run: ErasureRun) -> None:
-    """Insert a tombstone for every planned memory, `batch_rows` per transaction."""
+    """Insert a tombstone for every planned memory, `batch_rows` per transaction.
+
+    The facts in which other agents have used their words are forgotten then.
+    """
     ids = (await target_of(ctx, run)).ids
     for start in range(0, len(ids), run.batch_rows):
         part = ids[start : start + run.batch_rows]
@@ -136,6 +139,8 @@ async def write_tombstones(ctx: ErasureContext, run: ErasureRun) -> None:
                 suppressed_texts.add, ctx.node.identity.private_key, run.row, part
             )
         await ctx.db.transact(insert_tombstones, ctx.node, run, part)
+        if run.bounds.project is None:  # which has all of those facts anyway
+            await ctx.forget_borrowed(part)
         ctx.checkpoint("batch:tombstones")
 
 

@@ -452,6 +452,8 @@ class ClaimInfo(Record, frozen=True, kw_only=True):
     source_id: str | None = field(name="sourceId")
     source_path: str | None = field(name="sourcePath")
     source_root: str | None = field(name="sourceRoot")
+    holds_from: str | None = field(name="holdsFrom")
+    holds_until: str | None = field(name="holdsUntil")
     evidence: list[dict[str, Any]]
 
 
@@ -502,6 +504,8 @@ class ClaimValue(Record, frozen=True, kw_only=True):
     source_id: str | None = field(name="sourceId")
     source_path: str | None = field(name="sourcePath")
     source_root: str | None = field(name="sourceRoot")
+    holds_from: str | None = field(name="holdsFrom")
+    holds_until: str | None = field(name="holdsUntil")
 
 
 class CommunityInfo(Record, frozen=True, kw_only=True):
@@ -570,6 +574,7 @@ class ContextPart(Record, frozen=True, kw_only=True):
     node: str | None = None
     conflicts_with: list[str] | None = None
     session: str | None = None
+    outdated: list[OutdatedFact] | None = None
 
 
 class ContradictionInfo(Record, frozen=True, kw_only=True):
@@ -1408,6 +1413,7 @@ class HitInfo(Record, frozen=True, kw_only=True):
     unconfirmed: bool | None = None
     explain: dict[str, Signal] | None = None
     conflicts_with: list[str] | None = None
+    outdated: list[OutdatedFact] | None = None
     user_id: str | None = None
     node: str | None = None
 
@@ -1626,6 +1632,7 @@ class LanguageModelState(Record, frozen=True, kw_only=True):
     """The language model: its waiting jobs, which `jobs` includes, and today's tokens.
 
     The facts of all its answers so far were accepted, replaced by their quotation, or dropped.
+    `proposals` wait for review, most of them in the graphs `toReview`.
     """
 
     model: str | None
@@ -1635,6 +1642,8 @@ class LanguageModelState(Record, frozen=True, kw_only=True):
     facts_accepted: int = field(name="factsAccepted")
     facts_quoted: int = field(name="factsQuoted")
     facts_dropped: int = field(name="factsDropped")
+    proposals: int
+    to_review: list[WaitingProposals] = field(name="toReview")
 
 
 class LastWalk(Record, frozen=True, kw_only=True):
@@ -2294,6 +2303,13 @@ class NodeWiped(Record, frozen=True, kw_only=True):
     node_id: str
     name: str | None
     wiped: bool
+
+
+class OutdatedFact(Record, frozen=True, kw_only=True):
+    """A fact that has ended: the key or the text of its claim, or empty for the whole memory."""
+
+    fact: str
+    since: str
 
 
 class OwnFilters(TypedDict, total=False):
@@ -3432,6 +3448,15 @@ class ValuePage(Record, frozen=True, kw_only=True):
     entity: EntityInfo
     aspect: AspectInfo
     items: list[ClaimInfo]
+
+
+class WaitingProposals(Record, frozen=True, kw_only=True):
+    """The proposals of one graph that wait for review. Only an administrator sees the user's id."""
+
+    agent: str
+    is_of_user: bool = field(name="isOfUser")
+    user_id: str | None = field(name="userId")
+    count: int
 
 
 class WalkInfo(Record, frozen=True, kw_only=True):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Any
 
 import click
@@ -9,7 +10,7 @@ import click
 from node.cli.calls import AGENT, Answer, argument, calls, flag, option
 from node.cli.command_group import CommandGroup
 from node.cli.node_api import Api
-from node.cli.terminal import age, one_line, print_pairs, table
+from node.cli.terminal import age, one_line, print_pairs, safe, table
 
 
 @click.group(cls=CommandGroup)
@@ -129,7 +130,19 @@ def _print_model(model: dict[str, Any]) -> None:
     if "factsDropped" in model:  # a node of an earlier release does not count them
         kept = f"{model['factsAccepted']} accepted, {model['factsQuoted']} kept as quotations"
         pairs.append(("its facts", f"{kept}, {model['factsDropped']} dropped"))
+    if model.get("proposals"):
+        pairs.append(("its proposals", f"{model['proposals']} wait for review"))
     print_pairs(pairs)
+    for each in model.get("toReview", ()):
+        click.echo(f"{each['count']:>6}  {_review_command(each)}")
+
+
+def _review_command(waiting: dict[str, Any]) -> str:
+    words = ["mnemesh", "ontology", "proposals", "list", "--status", "pending"]
+    words += ["--agent", waiting["agent"]]
+    if waiting["isOfUser"]:
+        words += ["--user", waiting["userId"] or "USER"]
+    return safe(shlex.join(words))
 
 
 def _print_settled(decision: Answer) -> None:

@@ -150,6 +150,9 @@ def recall(
             hit["content"].append(f"\nfrom {safe(hit['source_id'])}", "dim")
         if rivals := hit.get("conflicts_with"):
             hit["content"].append(f"\nconflicts with {safe(', '.join(rivals))}", "yellow")
+        for each in hit.get("outdated", ()):
+            ended = f"{each['fact']} outdated since {each['since']}".lstrip()
+            hit["content"].append(f"\n{safe(ended)}", "yellow")
     for rule in answer.get("constraints", ()):
         click.echo(f"rule for {safe(rule['entity'])}: {safe(rule['content'])}")
     if not hits and answer["meta"]["weak"]:

@@ -11,8 +11,9 @@ from node.contexts.packing import Entry, Packing
 from node.contexts.request import Background, ContextRequest
 from node.contexts.standing import Profile, named_constraints
 from node.contexts.tables import Tables
-from node.search.degraded import CONFLICTS_UNCHECKED
+from node.search.degraded import CONFLICTS_UNCHECKED, OUTDATED_UNCHECKED
 from node.search.recall import RecallResult
+from node.search.verdicts import verdicts_on
 from storage.model import MemoryId, Resident
 
 
@@ -64,10 +65,17 @@ class ContextDraft:
         """Whether the caller wants what matches the prompt, and the prompt has a subject."""
         return "memories" in self.wanted.sections and bool(self.tables.queries)
 
-    async def read_conflicts(self, memories: Iterable[Resident]) -> None:
-        """Call this before making the entries of memories, which show their conflicts."""
-        if self.wanted.filters.as_of is None and not await self.entries.read_conflicts(memories):
+    async def read_marks(self, memories: Iterable[Resident]) -> None:
+        """Call this before making the entries of memories, which show conflicts and endings."""
+        entries = self.entries
+        as_of = self.wanted.filters.as_of
+        memories = [*memories]
+        if as_of is None and not await entries.read_conflicts(memories):
             self.degraded.append(CONFLICTS_UNCHECKED)
+        verdicts = await verdicts_on(entries.context, entries.agent, memories, as_of)
+        if verdicts is None:
+            self.degraded.append(OUTDATED_UNCHECKED)
+        entries.verdicts.update(verdicts or {})
 
     async def first_entries(self) -> list[Entry]:
         """What comes before all else: each constraint once, and then what is pinned."""

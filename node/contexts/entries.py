@@ -10,17 +10,38 @@ import msgspec
 from node.contexts.packing import Conversation, Entry, Section
 from node.search.conflicts import Rivals, rivals_of
 from node.search.context import SearchContext
+from node.search.verdicts import DERIVED, NO_VERDICT, Verdicts
 from storage.conversations import TURN
 from storage.filters import CONVERSATION, repository_of
-from storage.model import NO_DETAILS, AgentProfile, Memory, MemoryId, Resident
+from storage.model import NO_DETAILS, AgentProfile, Details, Memory, MemoryId, Resident
 from storage.postgres.pool import Tx
+from storage.rows.knowledge.claim_sources import Version
+from storage.rows.knowledge.graph_summaries import SUMMARY
 from storage.rows.memory import memory_lists, sessions, standing
-from storage.text.question import ASSISTANTS
+from storage.text.calendar_dates import day_of
+from storage.text.question import ASSISTANTS, USERS
 
 
 def time_of(memory: Resident) -> datetime:
     """When a memory was last stated."""
     return datetime.fromtimestamp(memory.stated_ms / 1000, UTC)
+
+
+def _label_of_fact(details: Details) -> str | None:
+    """A label by which no reader takes the wording of an extracted fact for the speaker's own."""
+    if details.who is None or details.who.casefold() in USERS:
+        return "inferred" if details.who or details.user_id else None
+    return f"inferred from {details.who}"
+
+
+def _period_of(claim: Version) -> str:
+    """The dates of a claim that neither its text nor the day on which it was said tells."""
+    text = claim.memory.content
+    start = claim.holds_from
+    if start is None and claim.source_id is not None:
+        start = min(day_of(claim.memory.created_at), day_of(claim.said_at))
+    dates = {"from": None if start == day_of(claim.said_at) else start, "until": claim.holds_until}
+    return " ".join(f"{word} {date}" for word, date in dates.items() if date and date not in text)
 
 
 class Entries(msgspec.Struct, frozen=True):
@@ -31,6 +52,8 @@ class Entries(msgspec.Struct, frozen=True):
     repository: str | None = None
     rivals: Rivals = msgspec.field(default_factory=dict)
     """The conflicts of the memories that have been read so far."""
+    verdicts: Verdicts = msgspec.field(default_factory=dict)
+    """What the knowledge graph says about those memories."""
     places: dict[MemoryId, tuple[Conversation, int]] = msgspec.field(default_factory=dict)
     """Where the turns of runs stand in their conversations."""
     recurrences: dict[MemoryId, int] = msgspec.field(default_factory=dict)
@@ -68,8 +91,12 @@ class Entries(msgspec.Struct, frozen=True):
         """The entry of a whole memory; `path` is that of a claim."""
         details = memory.details or NO_DETAILS
         label = path or details.who
-        if not label and details.source_type == sessions.SUMMARY:
-            label = "summary"
+        verdict = self.verdicts.get(memory.id, NO_VERDICT)
+        dated = verdict.dated
+        if memory.type == SUMMARY or details.source_type == sessions.SUMMARY:
+            label = label or ("summary" if details.source_type in DERIVED else None)
+        elif not path and details.source_type in DERIVED and (dated is None or dated.source_id):
+            label = _label_of_fact(details)
         conversation, place = self.places.get(memory.id, (None, details.position or 0))
         if origin := self._origin(
             memory, is_teams=conversation is not None and conversation.is_teams
@@ -81,14 +108,27 @@ class Entries(msgspec.Struct, frozen=True):
             [memory.id],
             memory.content,
             label or None,
-            time_of(memory),
+            time_of(memory) if dated is None or dated.source_id is None else dated.said_at,
             (details.sequence or "", place),
             score,
             memory,
             conflicts_with=self.rivals.get(memory.id, ()) if details.is_successor else (),
             conversation=conversation,
             recurrences=self.recurrences.get(memory.id, 1),
+            endings=verdict.endings,
+            period="" if dated is None else _period_of(dated),
         )
+
+    def of_summary(
+        self, text: str, label: str | None, sources: Sequence[Resident], *, is_excerpt: bool
+    ) -> Entry:
+        """The entry of a summary: the text of one memory, or excerpts from several turns."""
+        verdicts = [self.verdicts.get(each.id, NO_VERDICT) for each in sources]
+        dated = verdicts[-1].dated
+        at = time_of(sources[-1]) if dated is None else dated.said_at
+        endings = [x for each in verdicts for x in each.endings if x.touches(text) or not x.topics]
+        ids = [each.id for each in sources]
+        return Entry("summary", ids, text, label, at, is_excerpt=is_excerpt, endings=endings)
 
     def _is_author(self, memory: Resident, speaker: str) -> bool:
         """Whether the speaker of a turn is the agent that stored it."""

@@ -23,6 +23,7 @@ import msgspec
 
 from mnemesh.scrub import TAG
 from node.contexts.tokens import CHARS_PER_TOKEN, count_tokens
+from node.search.verdicts import Ending
 from storage.model import EPOCH, MemoryId, Resident, id_text
 from storage.text.quotes import GAP
 
@@ -82,10 +83,14 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
     """For a turn that is shown with a team's conversation; `order` then has its place in that."""
     recurrences: int = 1
     """The number of like messages that it stands for, so that a model does not take it for all."""
+    endings: Sequence[Ending] = ()
+    """The facts in it that are outdated."""
+    period: str = ""
+    """When a claim holds, if its text does not say, such as "from 2026-09"."""
 
     @cached_property
     def key(self) -> str:
-        """Identifies the entry in every context, until its memory or its conflicts change."""
+        """Identifies the entry in every context, until its memory or its marks change."""
         if not self.is_excerpt:
             return self.whole_key
         # One byte of a checksum tells most passages of equal length apart, and reveals no text.
@@ -102,9 +107,9 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
 
     def _key(self, excerpt: str | None) -> str:
         version = f"{excerpt}:{self.memory.version if self.memory else self.at}".encode()
-        return blake2b(
-            b"".join((*self.ids, *self.conflicts_with, version)), digest_size=6
-        ).hexdigest()
+        ended = [each.claim_id for each in self.endings]
+        parts = (*self.ids, *self.conflicts_with, *ended, version)
+        return blake2b(b"".join(parts), digest_size=6).hexdigest()
 
     @property
     def moment(self) -> tuple[datetime, tuple[str, int]]:
@@ -122,8 +127,30 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
         label = f"{' '.join(self.label.split())}: " if self.label and self.shows_label else ""
         mark = "[conflicts with another correction] " if self.conflicts_with else ""
         count = f" [the last of {self.recurrences} like it]" if self.recurrences > 1 else ""
-        line = _without_tags(f"- {mark}{label}{self.content.strip()}{count}")
+        if self.endings:
+            mark += self._outdated_mark()
+        period = f" [{self.period}]" if self.period else ""
+        line = _without_tags(f"- {mark}{label}{self.content.strip()}{period}{count}")
         return line if line.isprintable() else _LINE_BREAK.sub("\n  ", line)
+
+    @property
+    def shown_endings(self) -> Sequence[Ending]:
+        """The endings, without those that are in another part of a quoted text."""
+        if not (self.endings and self.is_excerpt and self.memory):
+            return self.endings
+        whole = self.memory.content
+        return [x for x in self.endings if x.touches(self.content) or not x.touches(whole)]
+
+    def _outdated_mark(self) -> str:
+        """Such as "[outdated since 2026-06-20: city, rent; since 2026-11: pet] "."""
+        facts_by_date: dict[str, list[str]] = {}
+        for each in sorted(self.shown_endings, key=attrgetter("since", "fact")):
+            facts_by_date.setdefault(each.since, []).append(each.fact)
+        parts = [
+            f"since {since}: {', '.join(dict.fromkeys(facts))}".removesuffix(": ")
+            for since, facts in facts_by_date.items()
+        ]
+        return f"[outdated {'; '.join(parts)}] " if parts else ""
 
 
 def _without_tags(text: str) -> str:

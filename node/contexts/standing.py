@@ -12,11 +12,15 @@ from node.contexts.packing import Entry, Section
 from node.contexts.secret_texts import has_secret
 from node.search.hits import PATH_SEPARATOR
 from node.search.recall import RecallResult
+from node.search.verdicts import NO_VERDICT, Ending
 from storage.filters import Filters, passes
-from storage.model import MemoryId, Resident, Visibility
+from storage.model import NO_DETAILS, MemoryId, Resident, Visibility
 from storage.rows.memory import memory_lists, standing
 from storage.text.cues import Weight
 from storage.text.entity_names import canonical
+from storage.text.quotes import GAP
+from storage.text.sentences import split_sentences
+from storage.text.standing import statements_of
 
 USER_NAMES: Final = ("user", "the user", "me")
 """Names of the entity that stands for the user, besides the user's id."""
@@ -36,7 +40,7 @@ class Standing(NamedTuple):
     weight: int = Weight.VITAL
     path: str = ""
     source: MemoryId | None = None
-    """For a claim that was extracted, a memory that it was taken from."""
+    """For a claim that was extracted, the memory that it quotes."""
     question: str | None = None
     """For a statement that is a short answer, the question before it."""
 
@@ -61,7 +65,7 @@ async def read_claims(entries: Entries, filters: Filters) -> Claims:
         return ()
     names = [*USER_NAMES, canonical(agent.user_id or "")]
     viewer = context.agents.viewer(agent)
-    found = await context.db.read(standing.claims, viewer, names, filters.as_of)
+    found = await context.db.read(standing.claims, viewer, names, context.now(), filters.as_of)
     claims = [(entries.resident(each.memory), each) for each in found]
     return [each for each in claims if passes(each[0], filters)]
 
@@ -82,6 +86,37 @@ def declared_profile(
         kind = "constraint" if memory.type == "constraint" else "pinned"
         profile.setdefault(memory.id, Standing(memory, memory.content, kind))
     return profile
+
+
+def without_outdated(entries: Entries, profile: Profile) -> Profile:
+    """A profile without the claims that have run out, and the statements that are outdated.
+
+    What is pinned stays, with its mark.
+    """
+    if not entries.verdicts:
+        return profile
+    kept: Profile = {}
+    for memory_id, each in profile.items():
+        endings = entries.verdicts.get(memory_id, NO_VERDICT).endings
+        if not endings or each.kind == "pinned":
+            kept[memory_id] = each
+        elif each.kind == "statement" and (text := _other_statements(each, endings)):
+            kept[memory_id] = each._replace(text=text)
+    return kept
+
+
+def _other_statements(standing: Standing, endings: Sequence[Ending]) -> str:
+    """The sentences about something else, such as an allergy for which there is no claim."""
+    memory = standing.memory
+    if not all(each.touches(memory.content) for each in endings):
+        return ""  # any of them may be the outdated one
+    others = [
+        sentence
+        for sentence in split_sentences(standing.text)
+        if statements_of(memory.details or NO_DETAILS, sentence)
+        and not any(each.touches(sentence) for each in endings)
+    ]
+    return f" {GAP} ".join(others)
 
 
 def _pinned_for(entries: Entries, pinned: Iterable[Resident], filters: Filters) -> list[Resident]:

@@ -16,15 +16,19 @@ from typing import Final
 from node.knowledge.payload import Payload
 from node.memory.context import WriteContext
 from node.memory.soft_delete import supersede_rows
+from node.memory.superseding import marks
+from node.memory.superseding.replacement import replace_claims
 from node.memory.writing.writer import insert_rows
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import claims, derived_memories, entities, entity_links
 from storage.rows.knowledge.claims import SUPERSEDED, Claim, NewContradiction, Slot
+from storage.rows.knowledge.derived_memories import Derivation
 from storage.rows.knowledge.entities import Aspect, Entity
 from storage.rows.knowledge.entity_links import EntityLink, LinkKey
 from storage.rows.knowledge.graphs import OpenGraphs
 from storage.rows.memory import memories
+from storage.rows.memory.corrections import Mark
 from storage.rows.memory.new_memories import NewMemory
 from storage.text.entity_names import canonical, key_form
 
@@ -44,7 +48,7 @@ class _Unwritten:
     aspects: dict[bytes, Aspect] = field(default_factory=dict)
     changed_aspects: dict[bytes, Aspect] = field(default_factory=dict)
     memories: list[NewMemory] = field(default_factory=list)
-    sources: list[tuple[MemoryId, MemoryId]] = field(default_factory=list)
+    sources: list[Derivation] = field(default_factory=list)
     claims: list[Claim] = field(default_factory=list)
     contradictions: list[NewContradiction] = field(default_factory=list)
     successors: dict[str, dict[MemoryId, MemoryId]] = field(default_factory=dict)
@@ -174,9 +178,11 @@ class BatchRows:
         return self._counts[aspect_id]
 
     async def add_memory(self, memory: NewMemory, sources: Sequence[MemoryId]) -> None:
-        """Insert a memory that is derived from `sources`, if any."""
+        """Insert a memory that is derived from `sources`, if any, and quotes the first."""
         self._new.memories.append(memory)
-        self._new.sources += [(memory.memory.id, source) for source in sources]
+        self._new.sources += [
+            Derivation(memory.memory.id, each, is_quoted=each == sources[0]) for each in sources
+        ]
         await self._added()
 
     async def add_claim(self, claim: Claim) -> None:
@@ -195,11 +201,26 @@ class BatchRows:
     async def supersede(self, ids: Sequence[MemoryId], successor: MemoryId, actor: str) -> None:
         """Mark the memories `ids` as superseded by `successor`."""
         self._new.successors.setdefault(actor, {}).update(dict.fromkeys(ids, successor))
+        self._note_superseded(ids, successor)
+        await self._added()
+
+    async def replace_claims(
+        self, ids: Sequence[MemoryId], successor: MemoryId, actor: str
+    ) -> list[MemoryId]:
+        """`supersede` for as long as the successor exists; returns those that have ended."""
+        await self.write()
+        await replace_claims(self.tx, self.context, ids, successor, actor)
+        rows = await memories.by_ids(self.tx, ids)
+        superseded = {row.id for row in rows if row.superseded_by is not None}
+        ended = [each for each in ids if each in superseded]
+        self._note_superseded(ended, successor)
+        return ended
+
+    def _note_superseded(self, ids: Sequence[MemoryId], successor: MemoryId) -> None:
         for claim in [self._claims[each] for each in ids if each in self._claims]:
             self._claims[claim.id] = replace(claim, status=SUPERSEDED, superseded_by=successor)
             if claim.is_active and claim.aspect_id in self._counts:
                 self._counts[claim.aspect_id] -= 1
-        await self._added()
 
     async def link(self, key: LinkKey) -> EntityLink | None:
         """The link with this source, target and type, active or archived."""
@@ -234,6 +255,10 @@ class BatchRows:
         await claims.add_contradictions(tx, graph, new.contradictions)
         for actor, successors in new.successors.items():
             rows = await memories.by_ids(tx, [*successors], lock=True)
+            with_dependents = await derived_memories.with_dependents(tx, [*successors])
+            for row in [each for each in rows if each.id in with_dependents]:
+                mark = Mark(successors[row.id], self.context.now())
+                await marks.pass_on(tx, self.context, row, mark, actor)
             await supersede_rows(tx, self.context.node, rows, successors, actor=actor)
         await entity_links.put(tx, graph, new.links.values())
 

@@ -22,6 +22,7 @@ from storage.model import MAX_AHEAD, MemoryId, find_id, id_text
 from storage.rows.knowledge import claims
 from storage.rows.knowledge.claims import ACTIVE, CLAIM, Claim, NewContradiction, Slot
 from storage.rows.knowledge.entities import Aspect, Entity
+from storage.text.calendar_dates import is_date
 from storage.text.compare.contradiction import contradiction_risk
 from storage.text.compare.corrections import corrects
 from storage.text.entity_names import GENERAL, UNKNOWN, canonical, slot_key
@@ -45,6 +46,8 @@ class AddClaimValue(ClaimPayload, kw_only=True):
 
     `created_at` is when it became true, by default the time of its source. `replaces` names current
     values of the slot, by id or text, that it supersedes; for a constraint that needs `force`.
+    `holds_from` and `holds_until` are a year, a month or a day, such as 2026-09, and may lie ahead.
+    A value that has yet to begin supersedes others on its date.
     """
 
     value: str
@@ -54,6 +57,14 @@ class AddClaimValue(ClaimPayload, kw_only=True):
     created_at: Moment | None = None
     replaces: Annotated[list[str], msgspec.Meta(max_length=MAX_CLAIMS)] | str | None = None
     force: bool = False
+    holds_from: str | None = None
+    holds_until: str | None = None
+
+    def __post_init__(self) -> None:
+        for name in ("holds_from", "holds_until"):
+            date = getattr(self, name)
+            if date is not None and not is_date(date):
+                raise InvalidInput(f"payload.{name} must be a date such as 2026-09-14 or 2026-09")
 
     @property
     def statement(self) -> str | None:
@@ -65,7 +76,10 @@ class SetClaimValue(AddClaimValue, kw_only=True):
 
 
 class SupersedeClaimValue(ClaimPayload, kw_only=True):
-    """Ends the value `attribute` or `old_value`; `new_value` or `superseded_by` replaces it."""
+    """Ends the value `attribute` or `old_value`; `new_value` or `superseded_by` replaces it.
+
+    `superseded_by` is the id of a claim, or the text of one that quotes the operation's source.
+    """
 
     attribute: str | None = None
     old_value: str | None = None
@@ -153,7 +167,7 @@ class _Placement(msgspec.Struct, frozen=True):
     """Where a new value stands in the history of its slot."""
 
     at: datetime
-    """When it became true."""
+    """The date of its memory."""
     same: Claim | None
     """The stored value that it repeats; nothing is stored then."""
     ended: list[Claim]
@@ -165,7 +179,7 @@ class _Placement(msgspec.Struct, frozen=True):
 async def add_claim_value(change: OntologyChange, given: AddClaimValue) -> dict[str, Any]:
     """Add a value to a claim, beside the others unless it replaces or plainly corrects one."""
     filled = await _slot_or_new(change, given, given.entity_type)
-    named = _named(filled, given)
+    named = _named(change, filled, given)
     filled = filled.replacing(named)
     is_attribute = given.kind == ATTRIBUTE
 
@@ -177,7 +191,7 @@ async def add_claim_value(change: OntologyChange, given: AddClaimValue) -> dict[
 
     place = await _place(change, filled, given, named, ends, change.stated_at)
     if place.same is not None:
-        ended = await change.supersede(_ids(place.ended), place.same.id)
+        ended = await _end(change, given, _ids(place.ended), place.same.id)
         return (
             filled.ids
             | {"attributeId": id_text(place.same.id), "deduped": True, "contradictionIds": []}
@@ -198,14 +212,14 @@ async def add_claim_value(change: OntologyChange, given: AddClaimValue) -> dict[
         filled.ids
         | _stored(new)
         | {"contradictionIds": [*map(id_text, found)]}
-        | await _supersede(change, place, new)
+        | await _supersede(change, given, place, new)
     )
 
 
 async def set_claim_value(change: OntologyChange, given: SetClaimValue) -> dict[str, Any]:
     """Make a value the only current one of a claim; a new version unless it is the same."""
     filled = await _slot_or_new(change, given, given.entity_type)
-    named = _named(filled, given)
+    named = _named(change, filled, given)
     return await _set(change, filled.replacing(named), given, named, force=given.force)
 
 
@@ -236,10 +250,10 @@ async def supersede_claim_value(
         created = not done["deduped"]
         gone = done.get("supersededAttributeIds", [])
     elif given.superseded_by is not None:
-        other = await find_claim(change, given.superseded_by)
+        other = await _successor_named(change, given.superseded_by)
         if not other.is_active or other in ended:
             raise InvalidInput("payload.superseded_by must be another active claim")
-        gone = [*map(id_text, await change.supersede(_ids(ended), other.id))]
+        gone = [*map(id_text, await _end(change, given, _ids(ended), other.id))]
         replacement = id_text(other.id)
     else:
         gone = [*map(id_text, await change.delete(_ids(ended), None))]
@@ -248,6 +262,16 @@ async def supersede_claim_value(
         "replacementAttributeId": replacement,
         "replacementCreated": created,
     }
+
+
+async def _successor_named(change: OntologyChange, name: str) -> Claim:
+    """The claim with an id, or the source's claim with a text. Raises InvalidInput, NotFound."""
+    if change.source is None or find_id(name) is not None:
+        return await find_claim(change, name)
+    for each in await claims.stated_in(change.tx, change.graphs.readable, change.source.id):
+        if _is_equal(each, name):
+            return each
+    raise NotFound("the claim in payload.superseded_by does not exist; apply its proposal first")
 
 
 async def archive_claim_value(change: OntologyChange, given: ArchiveClaimValue) -> dict[str, Any]:
@@ -318,7 +342,7 @@ async def _filled_slot(
     return _FilledSlot(entity, aspect, slot, versions, Labels.of(source), source is not None)
 
 
-def _named(filled: _FilledSlot, given: AddClaimValue) -> list[Claim]:
+def _named(change: OntologyChange, filled: _FilledSlot, given: AddClaimValue) -> list[Claim]:
     """The current values that `replaces` names. Raises InvalidInput, Conflict."""
     names = [given.replaces] if isinstance(given.replaces, str) else given.replaces or []
     equal = next((each for each in filled.active if _is_equal(each, given.value)), None)
@@ -326,7 +350,7 @@ def _named(filled: _FilledSlot, given: AddClaimValue) -> list[Claim]:
     found: dict[MemoryId, Claim] = {}
     for name in names:
         meant = filled.named(find_id(name), name)
-        if not meant and not is_retry:
+        if not meant and not is_retry and not change.quotes_a_text:
             raise InvalidInput("payload.replaces is not the id or text of a current value")
         if equal in meant:
             raise InvalidInput("payload.replaces names the new value itself")
@@ -355,6 +379,7 @@ async def _place(
     at = given.created_at or default
     if given.created_at is not None and at > change.now + MAX_AHEAD:
         raise InvalidInput("payload.created_at is more than 24 hours in the future")
+    starts_at = claims.start_of(_period_of(given)[0], at)
     is_dated = given.created_at is not None or (source is not None and source.dated)
 
     # The assistant adds nothing by repeating the user, and the user corrects it at any date.
@@ -367,7 +392,7 @@ async def _place(
 
     # Of the other values, it can end only those that were true at its time.
     ended_ids = {each.id for each in ended}
-    true_then, true_later = await _values_around(change, filled, at, ended_ids)
+    true_then, true_later = await _values_around(change, filled, starts_at, ended_ids)
     ended += [x for x in true_then if x.id not in ended_ids and ends(value, x.content or "")]
 
     # A dated value repeats only one of the same date. A user who repeats the assistant makes the
@@ -394,27 +419,59 @@ async def _values_around(
     Usually the new value is the latest, so the current ones are the answer. Otherwise the slot's
     history is read, without `ended_ids`.
     """
-    if at == change.now or all(each.created_at < at for each in filled.versions):
+    if at == change.now or all(each.starts_at < at for each in filled.versions):
         return filled.active, []
     stored = filled.labels.among(await change.rows.history(filled.slot))
-    history = [each for each in stored if each.id not in ended_ids]
+    history = [each for each in stored if each.id not in ended_ids and not _was_called_off(each)]
+    history.sort(key=lambda each: each.starts_at)
     true_then = [
         each
         for each in reversed(history)
-        if each.created_at <= at and (each.superseded_at is None or each.superseded_at > at)
+        if each.starts_at <= at and (each.superseded_at is None or each.superseded_at > at)
     ]
-    true_later = [x for x in history if x.created_at > at and not filled.labels.outranks(x)]
+    true_later = [x for x in history if x.starts_at > at and not filled.labels.outranks(x)]
     return true_then, true_later
 
 
-async def _supersede(change: OntologyChange, place: _Placement, new: MemoryId) -> dict[str, Any]:
+def _was_called_off(claim: Claim) -> bool:
+    ended_at = claim.superseded_at
+    return ended_at is not None and claim.created_at <= ended_at < claim.starts_at
+
+
+def _period_of(given: AddClaimValue | SupersedeClaimValue) -> tuple[str | None, str | None]:
+    if isinstance(given, AddClaimValue):
+        return given.holds_from, given.holds_until
+    return None, None
+
+
+async def _supersede(
+    change: OntologyChange,
+    given: AddClaimValue | SupersedeClaimValue,
+    place: _Placement,
+    new: MemoryId,
+) -> dict[str, Any]:
     """Supersede what a new value ends, and the value itself if a later one ends it."""
-    ended = await change.supersede(_ids(place.ended), new)
+    ended = await _end(change, given, _ids(place.ended), new)
     done: dict[str, Any] = {"supersededAttributeIds": [*map(id_text, ended)]}
-    if place.successor is not None:
-        await change.supersede([new], place.successor)
-        done["supersededBy"] = id_text(place.successor)
-    return done
+    if place.successor is None:
+        return done
+    if change.source is not None and place.successor == change.source.superseded_by:
+        is_ended = bool(await change.supersede([new], place.successor))  # it follows its source
+    else:
+        is_ended = bool(await _end(change, given, [new], place.successor))
+    return done | ({"supersededBy": id_text(place.successor)} if is_ended else {})
+
+
+async def _end(
+    change: OntologyChange,
+    given: AddClaimValue | SupersedeClaimValue,
+    ids: Sequence[MemoryId],
+    successor: MemoryId,
+) -> Sequence[MemoryId]:
+    """Supersede claims; returns those that have ended. What a text says can be forgotten again."""
+    if change.source is None and _period_of(given)[0] is None:
+        return await change.supersede(ids, successor)
+    return await change.replace_claims(ids, successor)
 
 
 async def _set(
@@ -452,7 +509,7 @@ async def _set(
             "previousAttributeId": id_text(previous.id) if previous else None,
             "previousWasActive": previous is not None and previous.is_active,
         }
-        | await _supersede(change, place, new)
+        | await _supersede(change, given, place, new)
     )
 
 
@@ -470,6 +527,7 @@ async def _store(
         filled.labels, type=CLAIM, tags=(CLAIM, "attribute"), importance=importance, created_at=at
     )
     slot = filled.slot
+    holds_from, holds_until = _period_of(given)
     await change.rows.add_claim(
         Claim(
             id=new,
@@ -491,6 +549,8 @@ async def _store(
             updated_at=change.now,
             scope_label=filled.labels.scope_label,
             metadata=filled.labels.metadata,
+            holds_from=holds_from,
+            holds_until=holds_until,
         )
     )
     await change.save(filled.entity)  # updates its modification time
@@ -511,6 +571,8 @@ def _stored(memory_id: MemoryId) -> dict[str, Any]:
 
 async def _check_room(change: OntologyChange, filled: _FilledSlot) -> None:
     """Raise Conflict if the aspect already has MAX_CLAIMS active claims with these labels."""
+    if change.quotes_a_text:
+        return
     count = await change.rows.count_active(filled.aspect.id)
     if count >= MAX_CLAIMS:
         await change.rows.write()

@@ -7,6 +7,7 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from datetime import datetime
 
+from node.knowledge.claim_links import end_links, resume_links
 from node.knowledge.edited_sources import end_unsupported
 from node.knowledge.name_links import link_names
 from storage.local_node import LocalNode
@@ -24,7 +25,7 @@ class GraphDerivations:
 
     _node: LocalNode
     _owners: Set[AgentId]
-    """The agents that have, or had, a graph."""
+    """The agents that have, or had, a graph. So has each whose turn a colleague's fact uses."""
 
     def follows(self, agent_id: AgentId) -> bool:
         return agent_id in self._owners
@@ -44,6 +45,10 @@ class GraphDerivations:
     async def descendants(self, tx: Tx, rows: Sequence[Memory]) -> list[MemoryId]:
         ids = self._followed(rows)
         return await derived_memories.descendants(tx, ids) if ids else []
+
+    async def ending_with(self, tx: Tx, rows: Sequence[Memory]) -> list[MemoryId]:
+        ids = self._followed(rows)
+        return await derived_memories.ending_with(tx, ids) if ids else []
 
     async def returning_with(self, tx: Tx, rows: Sequence[Memory]) -> list[MemoryId]:
         ids = self._followed(rows)
@@ -67,13 +72,17 @@ class GraphDerivations:
     async def moved(self, tx: Tx, ids: Sequence[MemoryId]) -> None:
         await mentions.unlink(tx, ids)
 
-    async def ended(self, tx: Tx, rows: Sequence[Memory], at: datetime, actor: str) -> None:
+    async def ended(
+        self, tx: Tx, rows: Sequence[Memory], successor: MemoryId, at: datetime, actor: str
+    ) -> None:
         if ids := self._followed(rows):
             await entity_links.end_with_sources(tx, ids, at, actor)
+            await end_links(tx, rows, successor, at, actor)
 
     async def resumed(self, tx: Tx, rows: Sequence[Memory]) -> None:
         if ids := self._followed(rows):
             await entity_links.resume_with_sources(tx, ids)
+            await resume_links(tx, rows)
 
     async def deleted(
         self, tx: Tx, rows: Sequence[Memory], descendants: Sequence[MemoryId], actor: str

@@ -178,6 +178,7 @@ class GraphTransaction:
             rationale=proposal.rationale,
             confidence=proposal.confidence,
             is_sourced=bool(proposal.evidence or proposal.source_id or proposal.source_path),
+            has_evidence=bool(proposal.evidence),
             statement=ready.statement,
             source=source,
             other_sources=await self._other_sources(proposal, source),

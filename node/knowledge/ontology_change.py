@@ -16,6 +16,7 @@ from node.knowledge.batch_rows import BatchRows
 from node.knowledge.labels import Labels
 from node.memory.context import WriteContext
 from node.memory.soft_delete import soft_delete_rows
+from node.memory.superseding import marks
 from node.memory.superseding.replacement import release
 from node.memory.writing.drafts import PreparedDraft, with_source_tags
 from node.memory.writing.versions import revise
@@ -33,14 +34,15 @@ from storage.rows.knowledge.entities import Archivable, Aspect, Entity
 from storage.rows.knowledge.entity_links import EntityLink
 from storage.rows.knowledge.graph_summaries import SUMMARY
 from storage.rows.knowledge.graphs import OpenGraphs
-from storage.rows.memory import memories
+from storage.rows.memory import corrections, memories
+from storage.rows.memory.corrections import CURRENT
 from storage.rows.privacy import restrictions
 from storage.text.entity_names import UNKNOWN, canonical, stored_name
 
 MAX_ASPECTS = 20
 """Maximum active aspects (topics) per entity."""
 MAX_CLAIMS = 50
-"""Maximum active claims (facts) per aspect."""
+"""Maximum active claims (facts) per aspect. See `OntologyChange.quotes_a_text`."""
 
 R = TypeVar("R", bound=Archivable)
 S = TypeVar("S", Entity, Aspect, EntityLink)
@@ -83,6 +85,7 @@ class OntologyChange:
     confidence: float
     is_sourced: bool
     """Whether the operation has evidence or a source."""
+    has_evidence: bool
     statement: PreparedDraft | None
     """The text of the claim that the payload contains, with its vector."""
     source: Memory | None
@@ -91,6 +94,14 @@ class OntologyChange:
     """Further memories that it derives from in the same way."""
     new: NewInGraph
     texts: set[MemoryId] = field(default_factory=set)
+
+    @property
+    def quotes_a_text(self) -> bool:
+        """Whether it states a fact that was found in a stored text.
+
+        Nobody is there to adjust such a fact, so it is not refused for a lack of room.
+        """
+        return self.source is not None and self.has_evidence
 
     async def entity(self, selector: str) -> Entity:
         """The active entity with an id, name or alias. Raises NotFound, Conflict for several."""
@@ -176,7 +187,7 @@ class OntologyChange:
         found = next((each for each in known if each.canonical_name == canonical(name)), None)
         if found is None or found.archived_at is not None:
             count = sum(each.archived_at is None for each in known)
-            if count >= MAX_ASPECTS:
+            if count >= MAX_ASPECTS and not self.quotes_a_text:
                 raise Conflict(
                     f"the entity {entity.name} has reached its aspect limit "
                     f"({count}/{MAX_ASPECTS}): archive or merge some"
@@ -247,10 +258,26 @@ class OntologyChange:
             self.new.drop(ids)
         return ids
 
+    async def replace_claims(
+        self, ids: Sequence[MemoryId], successor: MemoryId
+    ) -> Sequence[MemoryId]:
+        """`supersede` as a correction does; returns those of the claims that have ended already.
+
+        They end once the successor holds, and return if it is forgotten.
+        """
+        ended = await self.rows.replace_claims(ids, successor, self.actor) if ids else []
+        self.texts.update(ids)
+        self.new.drop(ended)
+        return ended
+
     async def delete(self, ids: Sequence[MemoryId], reason: str | None) -> Sequence[MemoryId]:
-        """Soft-delete live memories and what was derived from them; returns `ids`."""
+        """Soft-delete live memories and what was derived from them; returns `ids`.
+
+        Earlier values do not return in their place; `restore` is there for that.
+        """
         if ids:
             rows = await memories.by_ids(self.tx, ids, lock=True)
+            await corrections.keep_ended(self.tx, [name for row in rows for name in row.corrects])
             deleted = await soft_delete_rows(
                 self.tx,
                 self.context.node,
@@ -276,6 +303,8 @@ class OntologyChange:
         if vector is None or is_restricted or await tombstones.existing(self.tx, [claim.id]):
             raise Conflict("the text of this version was removed")
         await release(self.tx, self.context, row)
+        if row.deleted_at is None:
+            await marks.pass_on(self.tx, self.context, row, CURRENT, self.actor)
         stamp = self.context.node.clock.now()
         await memories.supersede(self.tx, {claim.id: None}, self.now, self.actor, stamp)
         current = replace(

@@ -16,11 +16,12 @@ import trio
 
 from node.index.context import IndexContext
 from node.knowledge.make_changes import ChangeRequest, propose_all
+from node.knowledge.model.consolidation import suggest_changes
 from node.knowledge.model.extraction import extract_texts
 from node.knowledge.model.gateway import LanguageModel
-from node.knowledge.model.synthesis import suggest_changes
 from node.knowledge.navigation import read_graph
 from node.knowledge.sourced_facts import (
+    NEEDS_REVIEW,
     SourcedFact,
     by_rules,
     propose_facts,
@@ -218,7 +219,7 @@ def _merge(same: outlines.SameName, actor: str) -> ChangeRequest | None:
         payload={"entity": id_text(typed[0]), "sources": [*map(id_text, untyped)], "force": True},
         rationale=f"both are named {same.canonical_name}, and one has no type",
         confidence=0.72,
-        risk="review_required",
+        risk=NEEDS_REVIEW,
         actor=actor,
     )
 

@@ -32,6 +32,8 @@ from storage.text.entity_names import UNKNOWN, canonical
 
 THE_USER: Final = "The user"
 """The entity of a speaker who is known only by the role `user`. Each user has their own graph."""
+NEEDS_REVIEW: Final = "review_required"
+"""The risk of a proposal that is never applied without a person."""
 GONE: Final = "the text that the facts were extracted from was deleted"
 _NOBODY: Final = frozenset(
     {"assistant", "system", "developer", "tool", "document", "function", "model", "ai"}
@@ -126,17 +128,18 @@ async def propose_facts(
     """
 
     async def work(tx: Tx) -> list[Proposal]:
-        made = []
+        made: list[Proposal] = []
         if facts:
             graph = await GraphTransaction.begin(tx, context, agent)
-            kept = await _with_unchanged_texts(tx, facts[:MAX_OPERATIONS])
+            await _follow_colleagues(tx, context, agent, facts)
+            kept = await _with_unchanged_texts(tx, facts)
             if not kept or (whole and len(kept) < len(facts)):
                 raise NotFound(GONE)  # and the graph of an erased user is not created again
             if only_news:
                 kept = await without_known_entities(tx, graph.graphs.readable, kept, only_news=True)
-            if kept:
-                requests = [each.request(actor) for each in kept]
-                made = await graph.propose_from_texts(new_proposals(context, requests))
+            for start in range(0, len(kept), MAX_OPERATIONS):
+                requests = [each.request(actor) for each in kept[start : start + MAX_OPERATIONS]]
+                made += await graph.propose_from_texts(new_proposals(context, requests))
         if also is not None:
             await also(tx)
         return made
@@ -144,12 +147,26 @@ async def propose_facts(
     return await context.db.transact(work)
 
 
+async def _follow_colleagues(
+    tx: Tx, context: WriteContext, agent: AgentProfile, facts: Sequence[SourcedFact]
+) -> None:
+    """Give a graph to each colleague whose turn a fact uses. Raises NotFound if one is gone.
+
+    Only the writes of an agent with a graph look for derived data.
+    """
+    for agent_id in sorted({one.agent_id for each in facts for one in each.others} - {agent.id}):
+        colleague = context.agents.get(agent_id)
+        if colleague is None:
+            raise NotFound(GONE)
+        await GraphTransaction.begin(tx, context, colleague.for_user(agent.user_id))
+
+
 async def apply_each(
     context: WriteContext, agent: AgentProfile, made: Sequence[Proposal], actor: str
 ) -> None:
-    """Apply pending proposals; one that the graph refuses stays for a reviewer, or fails."""
+    """Apply pending proposals; one that needs a review, or that the graph refuses, stays."""
     for each in made:
-        if each.status == PENDING:
+        if each.status == PENDING and each.risk != NEEDS_REVIEW:
             try:
                 await apply_proposal(context, agent, each.id, actor)
             except (InvalidInput, NotFound, Conflict):

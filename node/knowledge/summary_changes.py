@@ -38,6 +38,9 @@ async def write_summary(change: OntologyChange, given: WriteSummary) -> dict[str
     tx = change.tx
     labels = Labels() if change.source is None else shared_labels(change.source)
     fields: dict[str, Any] = {"type": SUMMARY, "visibility": Visibility.PRIVATE}
+    if change.source is not None:  # so that "last Tuesday" stands under the day of its texts
+        sources = (change.source, *change.other_sources)
+        fields["created_at"] = max(each.created_at for each in sources)
     result: dict[str, Any] = {}
     if given.session is not None:
         new, old = await _of_session(change, given.session, labels, fields)

@@ -49,6 +49,7 @@ SHOWN: Final = (
     ),
     *("created_at", "expires_at", "metadata", "sequence", "position", "scope", "superseded_by"),
     *("superseded_at", "source_type", "source_id", "version", "unconfirmed", "conflicts_with"),
+    "outdated",
 )
 """Memory fields included in results; the other HTTP fields are of little use to a model. `sequence`
 names the conversation or file of a memory, and `scope` is a label of the agent's choice."""
@@ -167,6 +168,8 @@ def as_text(memory: Mapping[str, Any], reader: str, zone: tzinfo | None) -> str:
         facts.append(f"{kind} {memory['sequence']}")
     if "superseded_at" in memory:
         facts.append(f"replaced on {local_date(memory['superseded_at'], zone)}")
+    for each in memory.get("outdated", ()):
+        facts.append(f"{each['fact']} outdated since {each['since']}".lstrip())
     if "unconfirmed" in memory:
         facts.append("unconfirmed copy")
     if "conflicts_with" in memory:

@@ -35,6 +35,9 @@ class Derivations(Protocol):
     async def descendants(self, tx: Tx, rows: Sequence[Memory]) -> list[MemoryId]:
         """The memories derived from `rows`, also in several steps; some may be among `rows`."""
 
+    async def ending_with(self, tx: Tx, rows: Sequence[Memory]) -> list[MemoryId]:
+        """Those of the `descendants` that are superseded together with `rows`."""
+
     async def returning_with(self, tx: Tx, rows: Sequence[Memory]) -> list[MemoryId]:
         """The memories derived directly from recovered `rows` that can return with them."""
 
@@ -55,7 +58,9 @@ class Derivations(Protocol):
     async def moved(self, tx: Tx, ids: Sequence[MemoryId]) -> None:
         """Follow memories that move into a project."""
 
-    async def ended(self, tx: Tx, rows: Sequence[Memory], at: datetime, actor: str) -> None:
+    async def ended(
+        self, tx: Tx, rows: Sequence[Memory], successor: MemoryId, at: datetime, actor: str
+    ) -> None:
         """Follow superseded memories."""
 
     async def resumed(self, tx: Tx, rows: Sequence[Memory]) -> None:

@@ -44,6 +44,7 @@ from node.index.eviction import Eviction
 from node.index.following import FollowingResidency
 from node.index.next_cold_index import NextColdIndex
 from node.index.snapshot_schedule import Snapshots
+from node.knowledge.borrowed_facts import forget_borrowed
 from node.knowledge.derivations import GraphDerivations
 from node.knowledge.feedback import learn_from
 from node.knowledge.model.gateway import LanguageModel
@@ -302,6 +303,7 @@ class _Parts:
             ),
             clusters_changed=partial(self.clusters.refresh, self.db, self.model),
             user_closed=self._drop_user,
+            forget_borrowed=lambda ids: forget_borrowed(self.writing, ids),
             count=count_into(self.metrics.erasure),
             not_covered=() if own_server else (SERVER_LOG, SERVER_COPIES),
             has_own_server=own_server,

@@ -15,6 +15,8 @@ WENT_BACK: Final = "node: went back"
 """Nothing was searched, since any memory may have been deleted; see `node/admin/went_back.py`."""
 CONFLICTS_UNCHECKED: Final = "conflicts: not checked"
 """The database did not say in time whether the corrections among the hits have rivals."""
+OUTDATED_UNCHECKED: Final = "outdated facts: not checked"
+"""The database did not say in time whether the knowledge graph has ended facts of the hits."""
 MESH_PARTIAL: Final = "mesh: partial"
 
 _SENTENCES: Final = {

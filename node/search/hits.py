@@ -81,6 +81,8 @@ class RecallHit:
     """The hits that were folded into it."""
     conflicts_with: tuple[MemoryId, ...] = ()
     """Other corrections of what it corrects; see `conflicts.py`."""
+    outdated: tuple[tuple[str, str], ...] = ()
+    """The facts in it that have ended, each with its date; see `verdicts.py`."""
 
     @property
     def relevance(self) -> float:

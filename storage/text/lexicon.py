@@ -74,6 +74,14 @@ AMOUNTS: Final = NUMBERS - {"zero", "one"} | word_set("twice third fourth fifth 
 
 EVENTS: Final = word_set("new started bought joined updated left currently sold")
 """Words of `Language.changes` that just as often report something additional."""
+ENDINGS: Final = (
+    "stopped stop quit left ended finished sold cancelled canceled called_off call_off gave_up "
+    "given_up came_off no_longer anymore died passed_away divorced broke_up split_up last_day "
+    "former formerly abgesetzt aufgehört gekündigt verkauft abgesagt verlassen gestorben getrennt "
+    "nicht_mehr arrêté quitté vendu annulé décédé dejé dejado dejó cancelado vendí murió ya_no "
+    "smesso lasciato venduto annullato parei parou deixei já_não gestopt verkocht niet_meer"
+)
+"""Phrases that report the end of something, in any language."""
 FAINT_CHANGES: Final = (
     "got_rid_of pushed taken_over replaces hired settled opened first_day resigned retired went "
     "gone turned since"

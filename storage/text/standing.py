@@ -40,7 +40,7 @@ NOTE: Final = 400
 """Characters up to which a memory without a speaker or user is read."""
 USER_ROLES: Final = frozenset({"user", "human"})
 ROLES: Final = USER_ROLES | {"assistant"}
-NOT_SAID: Final = frozenset({"chunk", "store-item", "session-summary"})
+NOT_SAID: Final = frozenset({"chunk", "store-item", "session-summary", "ontology"})
 """The source types of memories that are nobody's own words."""
 
 _WORD: Final = re.compile(r"[a-zß]+")

@@ -233,6 +233,8 @@ def proposals_list(answer: Answer) -> None:
             for one in answer["items"]
         ],
     )
+    if not answer["items"]:
+        click.echo("other agents or users may have proposals: `mnemesh pipeline status`", err=True)
 
 
 @proposals.command("show")

@@ -8,12 +8,14 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final, NamedTuple, TypeVar
 
+import msgspec
+
 from node.contexts.draft import ContextDraft
 from node.contexts.entries import Entries
 from node.contexts.packing import Entry
 from node.contexts.small_talk import is_pleasantry, is_trace, says_little
 from node.sessions.store import session_key
-from node.sessions.summaries import EXTRACTIVE, Summary, quotation, summaries
+from node.sessions.summaries import EXTRACTIVE, GIVEN, Summary, quotation, summaries
 from storage.conversations import TURN
 from storage.filters import NO_FILTERS, Filters, passes
 from storage.model import NO_DETAILS, Details, Memory, MemoryId, Resident
@@ -87,19 +89,20 @@ async def _latest_summaries(tx: Tx, last: Sequence[Session], now: datetime) -> S
     return next((known[each] for each in ids if each in known), ())
 
 
-def summary_entry(summary: Summary, left_out: Collection[MemoryId]) -> Entry | None:
+def summary_entry(
+    entries: Entries, summary: Summary, left_out: Collection[MemoryId]
+) -> Entry | None:
     """The entry of a summary. An extractive one does not quote the turns that are `left_out`."""
     if summary.kind != EXTRACTIVE:
         row = summary.sources[-1]
-        return Entry("summary", [row.id], summary.text, None, row.updated_at)
+        entry = entries.of_summary(summary.text, None, [entries.resident(row)], is_excerpt=False)
+        return msgspec.structs.replace(entry, at=row.updated_at) if summary.kind == GIVEN else entry
     rows = [each for each in summary.sources if each.id not in left_out and _has_substance(each)]
     rows = _without_recurring(rows[::-1], least=2)[::-1]
     if not rows:
         return None
     text = "\n".join(f"{each.who}: {quotation(each.content)}" for each in rows)
-    ids = [each.id for each in rows]
-    at = rows[-1].created_at
-    return Entry("summary", ids, text, "excerpts", at, is_excerpt=True)
+    return entries.of_summary(text, "excerpts", [*map(entries.resident, rows)], is_excerpt=True)
 
 
 def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:

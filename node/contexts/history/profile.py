@@ -16,7 +16,7 @@ from node.contexts.history.candidates import Candidates
 from node.contexts.history.corrections import Corrections
 from node.contexts.secret_texts import has_secret
 from node.contexts.small_talk import is_pleasantry
-from node.contexts.standing import Profile, Standing, declared_profile
+from node.contexts.standing import Profile, Standing, declared_profile, without_outdated
 from storage.model import NO_DETAILS, Memory, MemoryId, Resident, to_ms
 from storage.postgres.pool import Tx
 from storage.rows.memory import memory_lists
@@ -60,7 +60,7 @@ def profile_of(draft: ContextDraft, candidates: Candidates, corrections: Correct
             profile[memory.id] = Standing(
                 memory, memory.content, "statement", Weight.POSSIBLE, question=question
             )
-    return profile
+    return without_outdated(entries, profile)
 
 
 @verdict_cache

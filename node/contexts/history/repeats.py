@@ -13,10 +13,10 @@ from node.contexts.columns import NONE
 from node.contexts.history.candidates import Candidates
 from node.contexts.packing import Entry, Packing
 from node.contexts.standing import Profile
+from node.search.verdicts import Verdicts
 from storage.model import MemoryId
-from storage.text.compare.wording import numbers_in, topics_of
-from storage.text.languages import words_of
-from storage.text.lexicon import ANY_NEGATIONS
+from storage.rows.knowledge.graph_summaries import SUMMARY
+from storage.text.compare.wording import content_words
 
 
 class Repeats:
@@ -45,15 +45,23 @@ class Repeats:
                 packing.remove([each.key for each in redundant])
                 self.dropped.update(each.ids[0] for each in redundant)
 
+    def drop_summary_of_graph(self, packing: Packing, verdicts: Verdicts) -> None:
+        """It is made of sentences of the entities' summaries, so it goes if one is there."""
+        summaries = [
+            (entry, each.dated.is_about_graph)
+            for memory_id, each in verdicts.items()
+            if each.dated and each.dated.memory.type == SUMMARY and not each.dated.memory.sequence
+            if (entry := packing.get(memory_id))
+        ]
+        of_graph = [entry for entry, is_about_graph in summaries if is_about_graph]
+        if len(of_graph) < len(summaries):
+            packing.remove([each.key for each in of_graph])
+            self.dropped.update(each.ids[0] for each in of_graph)
+
     def _redundant(self, source: Entry, claims: list[Entry]) -> list[Entry]:
         question = self._candidates.question(self._candidates.index.get(source.ids[0], NONE))
-        said = _content_words(f"{question or ''} {source.content}")
-        claimed = _content_words(" ".join(each.content for each in claims))
+        said = content_words(f"{question or ''} {source.content}")
+        claimed = content_words(" ".join(each.content for each in claims))
         if said <= claimed and question is None:  # a question must not lose its answer
             return [source]
-        return [each for each in claims if _content_words(each.content) <= said]
-
-
-def _content_words(text: str) -> set[str]:
-    negation = {"not"} if ANY_NEGATIONS.intersection(words_of(text)) else set()
-    return topics_of(text) | numbers_in(text) | negation
+        return [each for each in claims if content_words(each.content) <= said]

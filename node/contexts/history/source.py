@@ -54,14 +54,14 @@ class History:
         draft.entries.recurrences.update(reader.recurrences)
         team = await reader.read_team()
         if team is not None:
-            await draft.read_conflicts(turn for run in team.runs for turn in run.records.values())
+            await draft.read_marks(turn for run in team.runs for turn in run.records.values())
         session = draft.background.session
         is_young = session is not None and session.next_position <= EARLY_TURNS
         is_early = is_young or draft.background.has_opening
         offers = Offers(draft, candidates, team, is_early=is_early)
         shortlist = Shortlist(offers)
         await reader.read_texts(candidates, shortlist.is_listed)
-        await draft.read_conflicts(candidates.memories.values())
+        await draft.read_marks(candidates.memories.values())
         draft.profile = profile_of(draft, candidates, offers.corrections)
         return cls(draft, reader, shortlist)
 
@@ -82,7 +82,8 @@ class History:
         candidates = self._offers.candidates
         opening = await draft.entries.context.db.read(read_opening, draft)
         await self._reader.read_texts(candidates, candidates.exchanges_of(opening.ids))
-        await draft.read_conflicts(opening.newest)
+        quoted = [draft.entries.resident(x) for each in opening.summaries for x in each.sources]
+        await draft.read_marks([*opening.newest, *quoted])
         newest = (x for x in opening.newest if is_listed(x) and not is_own_turn(x, draft.hidden))
         recent = recent_entries(draft.entries, (x for x in newest if not self.is_secret(x)))
         summarised: set[MemoryId] = set()
@@ -92,7 +93,7 @@ class History:
                 break
             left_out |= self._chooser.repeats.dropped
             left_out |= {each.id for each in summary.sources if self.is_secret(each)}
-            entry = summary_entry(summary, left_out)
+            entry = summary_entry(draft.entries, summary, left_out)
             if entry is not None and packing.add([entry], limit):
                 summarised.update(entry.ids)
                 break
@@ -106,6 +107,7 @@ class History:
         packing = draft.packing
         repeats = self._chooser.repeats
         repeats.drop_from(packing, packing.entries)
+        repeats.drop_summary_of_graph(packing, draft.entries.verdicts)
         hits = (hit.memory.id for found in draft.recalls for hit in found.hits)
         offered = set(self._options.places)
         index = self._offers.candidates.index

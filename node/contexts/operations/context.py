@@ -39,6 +39,7 @@ from node.contexts.small_talk import is_pleasantry
 from node.contexts.standing import Kind, read_claims
 from node.contexts.tokens import tokenizer
 from node.embed.embedder import bundled_token_weights
+from node.memory.operations.results import OutdatedFact
 from node.process.roles import Role
 from node.search.degraded import CATCHING_UP, COLD_NOT_SEARCHED, NOT_IN_STEP, WENT_BACK
 from node.search.operations.recall import (
@@ -151,6 +152,7 @@ class ContextPart(Result):
     node: Omittable[str] = UNSET
     conflicts_with: Omittable[list[str]] = UNSET  # as for a hit
     session: Omittable[str] = UNSET
+    outdated: Omittable[list[OutdatedFact]] = UNSET  # as for a hit
 
 
 class PromptContext(Result):
@@ -370,6 +372,7 @@ def _part(entries: Entries, entry: Entry) -> ContextPart:
         (other and agents.node_name(other)) or UNSET,
         [*map(id_text, entry.conflicts_with)] or UNSET,
         UNSET if entry.conversation is None else entry.conversation.session,
+        [OutdatedFact(each.fact, each.since) for each in entry.shown_endings] or UNSET,
     )
 
 

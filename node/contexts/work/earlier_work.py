@@ -166,7 +166,7 @@ async def _read(draft: ContextDraft, runs: Sequence[Run]) -> list[Run]:
     wanted = draft.wanted
     filters = replace(wanted.filters, unassigned=wanted.with_unassigned)
     records = await draft.tables.records_of([turn for run in runs for turn in run.turns], filters)
-    await draft.read_conflicts(records.values())
+    await draft.read_marks(records.values())
     found = []
     for run in runs:
         first = next(filter(None, (records.get(id_of(turn)) for turn in run.turns)), None)

@@ -35,7 +35,7 @@ def are_due(draft: ContextDraft) -> bool:
 async def add(draft: ContextDraft, is_secret: Callable[[Resident], bool]) -> None:
     """Add the findings that fit."""
     found = await draft.entries.context.db.read(_read, draft.entries, draft.wanted)
-    await draft.read_conflicts(found)
+    await draft.read_marks(found)
     for finding in found:
         if finding.id not in draft.packing and not is_secret(finding):
             draft.packing.add([draft.entries.of("recent", finding)])

@@ -10,7 +10,7 @@ import numpy as np
 
 from node.contexts.columns import Places, column_at, id_of, places_in
 from node.contexts.draft import ContextDraft
-from node.contexts.entries import time_of
+from node.contexts.entries import Entries
 from node.contexts.packing import Entry
 from node.contexts.request import hidden_turns
 from node.contexts.secret_texts import has_secret
@@ -56,10 +56,12 @@ async def add_last_sessions(draft: ContextDraft) -> None:
 
     whole = [each for each in found if len(read(each.turns)) == len(each.turns)]
     shown = [each for each in whole if _is_worth_telling(draft, read(each.turns))][:SHOWN_SESSIONS]
+    await draft.read_marks(x for each in shown for x in read((*each.turns, *each.summaries)))
     for number, session in enumerate(shown):
         most_chars = max(packing.spare_chars() // (len(shown) - number), PASSAGE_BYTES)
-        summary = _summary(read(session.summaries), most_chars)
-        packing.add(draft.unseen([summary or _excerpts(read(session.turns), most_chars)]))
+        entry = _summary(draft.entries, read(session.summaries), most_chars)
+        entry = entry or _excerpts(draft.entries, read(session.turns), most_chars)
+        packing.add(draft.unseen([entry]))
 
 
 def _last_sessions(draft: ContextDraft, view: View) -> list[_Session]:
@@ -114,15 +116,15 @@ def _is_worth_telling(draft: ContextDraft, turns: Sequence[Resident]) -> bool:
     return len(topics_of(said)) >= MIN_TOPICS
 
 
-def _summary(summaries: Sequence[Resident], most_chars: int) -> Entry | None:
+def _summary(entries: Entries, summaries: Sequence[Resident], most_chars: int) -> Entry | None:
     """The entry of a stored summary, if it is short. That of a compaction seldom is."""
     for each in summaries:
         if len(each.content) <= most_chars and not has_secret(each.content):
-            return Entry("summary", [each.id], each.content, None, time_of(each))
+            return entries.of_summary(each.content, None, [each], is_excerpt=False)
     return None
 
 
-def _excerpts(turns: Sequence[Resident], most_chars: int) -> Entry:
+def _excerpts(entries: Entries, turns: Sequence[Resident], most_chars: int) -> Entry:
     """The requests take up to a third of the room, and the outcome takes the rest."""
     *requests, outcome = turns
     room = most_chars - ENTRY_CHARS
@@ -131,8 +133,7 @@ def _excerpts(turns: Sequence[Resident], most_chars: int) -> Entry:
     lines.append(_line(outcome, min(room - sum(map(len, lines)), PASSAGE_BYTES)))
     if len(requests) > 1:
         lines.insert(1, GAP)
-    ids = [each.id for each in turns]
-    return Entry("summary", ids, "\n".join(lines), None, time_of(outcome), is_excerpt=True)
+    return entries.of_summary("\n".join(lines), None, turns, is_excerpt=True)
 
 
 def _line(turn: Resident, most_chars: int) -> str:

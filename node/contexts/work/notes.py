@@ -39,7 +39,7 @@ async def matching_notes(draft: ContextDraft) -> list[Entry]:
     hits = [x.hit for x in draft.hits.values() if x.is_relevant and not _is_turn(x.hit.memory)]
     if draft.wanted.adds_up:
         hits = [each for each in hits if _is_clear_note(each, draft.wanted.query)]
-    await draft.read_conflicts(each.memory for each in hits)
+    await draft.read_marks(each.memory for each in hits)
     words = searched_words(draft.tables.queries[0].question.topic_words)
     keywords = keywords_of(words, [1.0] * len(words))
     found = []
@@ -74,7 +74,7 @@ async def newest_notes(draft: ContextDraft) -> list[Entry]:
     records = await tables.records_of(newest, tables.filters)
     notes = [each for each in records.values() if each.id not in draft.profile]
     notes = [each for each in notes if not (has_secret(each.content) or is_trace(each.content))]
-    await draft.read_conflicts(notes)
+    await draft.read_marks(notes)
     entries = (draft.entries.of("recent", each) for each in notes)
     return draft.unseen(
         each if is_one_passage(each.content) else each.quoting(quotation(each.content))

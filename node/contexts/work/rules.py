@@ -19,7 +19,7 @@ from node.contexts.history.recurring import MIN_RECURRENCES
 from node.contexts.packing import Entry
 from node.contexts.request import is_own_turn
 from node.contexts.secret_texts import has_secret
-from node.contexts.standing import Standing, declared_profile
+from node.contexts.standing import Standing, declared_profile, without_outdated
 from node.contexts.tables import View
 from node.contexts.work.turn_labels import Labels
 from storage.filter_columns import AGENT, HAS_USER, applies_in
@@ -69,12 +69,12 @@ async def read_rules(draft: ContextDraft) -> list[Entry]:
         is_open = is_open and not is_own_turn(memory, draft.hidden)
         if is_open and (statement := _statement(entries, memory, is_answer=memory.id in answers)):
             statements.setdefault(" ".join(words_of(statement.text)), statement)
-    quoted = {each.memory.id: each for each in statements.values()}
+    await draft.read_marks(each.memory for each in (*profile.values(), *statements.values()))
+    quoted = without_outdated(entries, {each.memory.id: each for each in statements.values()})
     # The developer's own words take the place of a claim that was extracted from them.
     draft.profile = {
         key: each for key, each in profile.items() if each.source not in quoted
     } | quoted
-    await draft.read_conflicts(each.memory for each in draft.profile.values())
     if "profile" not in draft.wanted.sections:
         return []
     rules = [each for each in draft.profile.values() if each.kind in ("claim", "statement")]

@@ -11,29 +11,37 @@ statement that the texts do not support is never stored, but its quote may take 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any, Final, get_args
 
 from node.contexts.small_talk import is_pleasantry
 from node.knowledge.assertion_changes import Predicate
-from node.knowledge.fact_rules import FoundFact, start_in
+from node.knowledge.fact_rules import FoundFact
+from node.knowledge.model.fact_dates import (
+    FactDates,
+    TimeWords,
+    checked_dates,
+    without_backed_dates,
+)
 from node.knowledge.model.passages import Passage
-from node.knowledge.model.prompt import Answer
-from node.knowledge.model.slots import Slots
+from node.knowledge.model.prompt import Answer, find_quote
+from node.knowledge.model.slots import NewClaim, Slots, Value
 from node.knowledge.model.support import Origins, Quote, confirmation_of, locate_quote
-from node.knowledge.sourced_facts import THE_USER, SourcedFact, speaker_of
-from storage.model import Memory, iso_time, to_ms
+from node.knowledge.sourced_facts import NEEDS_REVIEW, THE_USER, SourcedFact, speaker_of
+from storage.model import Memory, iso_time
+from storage.rows.knowledge.claims import start_of
 from storage.rows.knowledge.model_inputs import KnownClaim
 from storage.rows.maintenance.model_jobs import FactCounts
+from storage.text.calendar_dates import has_relative_time
 from storage.text.compare import wording
-from storage.text.dates import find_periods
 from storage.text.entity_names import LINK_TYPES, UNKNOWN, canonical
-from storage.text.quotes import closing_question
+from storage.text.quotes import MAX_WHOLE_CHARS, closing_question
 from storage.text.standing import is_own_words
 
 CONFIDENCE: Final = 0.6
+KINDS: Final = ("entities", "links", "claims", "assertions")
+"""In the order in which they are applied: a link must exist before a claim can end it."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -42,6 +50,7 @@ class _Candidate:
 
     kind: str
     item: Mapping[str, str]
+    number: int
     quote: Quote
     source: Memory
     used: list[Memory]
@@ -49,6 +58,9 @@ class _Candidate:
     is_supported: bool
     """Whether the texts support the model's wording."""
     has_invented_number: bool
+    is_repeat: bool
+    """Whether it has the wording of a known claim."""
+    dates: FactDates
 
     @property
     def statement(self) -> str:
@@ -75,30 +87,33 @@ def supported_facts(
     """The distinct items of an answer that pass the checks, as operations, and how many did."""
     slots = Slots(known)
     kept: list[_Candidate] = []
-    for kind, items in answer.items():
-        traced = (_candidate(kind, item, passages, known, slots) for item in items)
+    for kind in KINDS:
+        numbered = enumerate(answer[kind], 1)
+        traced = (_candidate(kind, item, at, passages, known, slots) for at, item in numbered)
         candidates = [each for each in traced if each is not None]
         candidates.sort(key=lambda each: passages.index(each.quote.passage))
         kept += [x for x in candidates if x.is_supported or _can_be_quoted(x, candidates)]
     found: dict[str, SourcedFact] = {}
     for each in kept:
-        others = {one.id: one for one in each.used if one.id != each.source.id}
-        for operation, payload in _operations(each, slots, types):
-            risk = "low" if operation == "create_entity" else "medium"
-            fact = FoundFact(operation, payload, CONFIDENCE, risk, each.quote.text)
-            key = canonical(payload["name"]) if "name" in payload else repr(payload)
+        for fact in _facts(each, slots, types):
+            key = _identity(fact.fact.payload)
             if key in found and is_own_words(each.source) and not is_own_words(found[key].source):
                 del found[key]
-            found.setdefault(key, SourcedFact(fact, each.source, tuple(others.values())))
+            found.setdefault(key, fact)
     accepted = sum(each.is_supported for each in kept)
     dropped = sum(map(len, answer.values())) - len(kept)
     facts = sorted(found.values(), key=lambda each: each.fact.operation != "create_entity")
     return facts, FactCounts(accepted=accepted, quoted=len(kept) - accepted, dropped=dropped)
 
 
+def _identity(payload: Mapping[str, Any]) -> str:
+    return canonical(payload["name"]) if "name" in payload else repr(payload)
+
+
 def _candidate(
     kind: str,
     item: Mapping[str, str],
+    number: int,
     passages: Sequence[Passage],
     known: Sequence[KnownClaim],
     slots: Slots,
@@ -114,21 +129,65 @@ def _candidate(
     naming = [memory for name in names if (memory := origins.of_name(name))]
     if len(naming) < len(names):
         return None
+
     statement = _statement(item)
-    if any(canonical(statement) == canonical(each.memory.content) for each in known):
+    time_words = _time_words(item, quote, passages)
+    dates = checked_dates(item.get("date", ""), item.get("until", ""), time_words)
+    undated, dating = _without_dates(statement, dates, time_words, meant)
+    is_repeat = any(canonical(statement) == canonical(each.memory.content) for each in known)
+    if is_repeat:
         origins = Origins(quote, passages, ())  # a copied claim must not vouch for itself
-    stating = origins.of_statement(statement, names)
+    stating = None if undated is None else origins.of_statement(undated, names)
+    if is_repeat and stating is None:
+        return None
+
     labelling = origins.of_labels(f"{item.get('aspect', '')} {item.get('key', '')}")
+    used = [quote.passage.memory, *naming, *labelling]
+    used += [] if stating is None else [*stating, *dating]
     confirmation = confirmation_of(quote, passages) if kind == "claims" else None
+    new_ids = {each.memory.id for each in passages if each.is_new}
+    source = confirmation or next((each for each in used if each.id in new_ids), None)
+    if source is None:
+        return None  # all of it is in the context, which has been read before
+    if kind in ("entities", "links") and any(each.agent_id != source.agent_id for each in used):
+        return None  # it could not be erased with the colleague's turn, having only one source
+    numbers = wording.without_names(statement if undated is None else undated, names)
     return _Candidate(
         kind=kind,
         item=item,
+        number=number,
         quote=quote,
-        source=confirmation or quote.passage.memory,
-        used=[quote.passage.memory, *naming, *(stating or ()), *labelling],
+        source=source,
+        used=used,
         is_supported=stating is not None,
-        has_invented_number=not origins.has_numbers_of(wording.without_names(statement, names)),
+        has_invented_number=undated is not None and not origins.has_numbers_of(numbers),
+        is_repeat=is_repeat,
+        dates=dates,
     )
+
+
+def _time_words(
+    item: Mapping[str, str], quote: Quote, passages: Sequence[Passage]
+) -> list[TimeWords]:
+    """The words around the quote, and those that the model has pointed out."""
+    passage = quote.passage
+    around = passage.text if len(passage.text) <= MAX_WHOLE_CHARS else quote.sentence
+    found = [TimeWords(around, passage.memory.created_at)]
+    for each in (passage, *passages) if item.get("when") else ():
+        if words := find_quote(item["when"], each.text):
+            return [*found, TimeWords(words, each.memory.created_at, is_pointed_out=True)]
+    return found
+
+
+def _without_dates(
+    statement: str, dates: FactDates, words: Sequence[TimeWords], meant: Sequence[KnownClaim]
+) -> tuple[str | None, list[Memory]]:
+    """`without_backed_dates`, and the claims that lend a date, as a cancelled plan does."""
+    undated = without_backed_dates(statement, dates, words)
+    if undated is not None or not meant:
+        return undated, []
+    lent = [TimeWords(each.memory.content, each.said_at) for each in meant]
+    return without_backed_dates(statement, dates, [*words, *lent]), [x.memory for x in meant]
 
 
 def _can_be_quoted(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
@@ -166,51 +225,86 @@ def _is_complete(kind: str, item: Mapping[str, str]) -> bool:
     return True
 
 
-def _operations(
-    candidate: _Candidate, slots: Slots, types: Sequence[str]
-) -> Iterator[tuple[str, dict[str, Any]]]:
+def _facts(candidate: _Candidate, slots: Slots, types: Sequence[str]) -> Iterator[SourcedFact]:
     item = candidate.item
     if candidate.kind == "entities":
         entity_type = item["type"].lower() if item["type"].lower() in types else UNKNOWN
-        yield "create_entity", {"name": item["name"], "entity_type": entity_type}
+        yield _fact(candidate, "create_entity", {"name": item["name"], "entity_type": entity_type})
     elif candidate.kind == "claims":
-        yield _claim(candidate, slots)
+        yield from _claim(candidate, slots)
     elif candidate.kind == "links":
         link = {"source_entity": item["source"], "target_entity": item["target"]}
         if item["type"] in LINK_TYPES and item["type"] != "related_to":
-            yield "create_link", link | {"link_type": item["type"]}
+            link["link_type"] = item["type"]
         else:
-            yield "create_link", link | {"link_type": "related_to", "reason": candidate.quote.text}
+            link |= {"link_type": "related_to", "reason": candidate.quote.text}
+        yield _fact(candidate, "create_link", link)
     else:
-        yield "create_entity", {"name": item["entity"], "entity_type": UNKNOWN}
+        yield _fact(candidate, "create_entity", {"name": item["entity"], "entity_type": UNKNOWN})
         said = {
             "entity": item["entity"],
             "predicate": item["predicate"],
             "content": candidate.statement,
             "asserted_at": iso_time(candidate.source.created_at),
         }
-        yield "create_assertion", said
+        yield _fact(candidate, "create_assertion", said)
 
 
-def _claim(candidate: _Candidate, slots: Slots) -> tuple[str, dict[str, Any]]:
+def _fact(
+    candidate: _Candidate,
+    operation: str,
+    payload: dict[str, Any],
+    *,
+    also_from: Sequence[Memory] = (),
+    doubt: str = "",
+) -> SourcedFact:
+    source = candidate.source
+    others = {each.id: each for each in (*candidate.used, *also_from) if each.id != source.id}
+    risk = "low" if operation == "create_entity" else "medium"
+    quote = candidate.quote.text
+    fact = FoundFact(operation, payload, CONFIDENCE, NEEDS_REVIEW if doubt else risk, quote)
+    return SourcedFact(fact, source, tuple(others.values()), doubt)
+
+
+def _claim(candidate: _Candidate, slots: Slots) -> Iterator[SourcedFact]:
+    """The new value, and an operation for each value of another slot that it ends or may end."""
     item = candidate.item
-    if candidate.may_replace:
-        operation, slot = slots.change(item, candidate.statement, candidate.source)
-    else:
-        operation, slot = slots.addition(item)
-    claim = {"entity": item["entity"], **slot, "value": candidate.statement}
-    if start := _start(item["date"], candidate.quote.text, candidate.source.created_at):
-        claim["created_at"] = iso_time(start)
-    return operation, claim
+    value = candidate.statement
+    dates = candidate.dates
+    place = slots.place(
+        NewClaim(
+            item,
+            candidate.number,
+            value,
+            candidate.quote.sentence,
+            candidate.source,
+            dates,
+            candidate.may_replace,
+        )
+    )
+    claim = {"entity": item["entity"], **place.fields, "value": value}
+    claim["created_at"] = iso_time(_filed_under(candidate))
+    period = {"holds_from": dates.start, "holds_until": dates.until}
+    claim |= {name: date for name, date in period.items() if date is not None}
+    yield _fact(candidate, place.operation, claim)
+
+    def ending(old: Value, doubt: str = "") -> SourcedFact:
+        payload = {"entity": old.entity, **old.slot, "old_value": old.text, "superseded_by": value}
+        return _fact(
+            candidate, "supersede_claim_value", payload, also_from=[old.origin], doubt=doubt
+        )
+
+    yield from map(ending, place.ended)
+    for old in place.doubted:
+        yield ending(old, f'the model says that "{value}" replaces "{old.text}"')
 
 
-def _start(date: str, quote: str, said_at: datetime) -> datetime | None:
-    """The model's date if the quote names a period that contains it, else the quote's own."""
-    if not date:
-        return None
-    with suppress(ValueError):
-        day = datetime.strptime(date[:10], "%Y-%m-%d").replace(tzinfo=UTC)
-        periods = (each.period for each in find_periods(quote, said_at))
-        if day <= said_at and any(0 <= first <= to_ms(day) < end for first, end in periods):
-            return day
-    return start_in(quote, said_at)
+def _filed_under(candidate: _Candidate) -> datetime:
+    """When a claim became true; but a plan, and a text such as "last week", keep their own day."""
+    said_at = candidate.source.created_at
+    value = candidate.statement
+    when = candidate.item["when"]
+    keeps_its_words = bool(when and not wording.numbers_in(when) and find_quote(when, value))
+    if candidate.is_repeat or keeps_its_words or has_relative_time(value, said_at):
+        return said_at
+    return min(start_of(candidate.dates.start, said_at), said_at)

@@ -2,25 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final, get_args
 
 import trio
 
-from mnemesh.scrub import scrub
 from node.config.sections import LanguageModelSection
 from node.knowledge.assertion_changes import Predicate
 from node.knowledge.model.answer_facts import supported_facts
+from node.knowledge.model.conversation import MAX_CONTEXT_CHARACTERS, is_small_talk, with_context
 from node.knowledge.model.gateway import LanguageModel
-from node.knowledge.model.known_claims import MAX_KNOWN_CHARACTERS, known_claims, shown_line
+from node.knowledge.model.known_claims import MAX_KNOWN_CHARACTERS, dated_line, known_claims
 from node.knowledge.model.passages import Passage, in_batches
 from node.knowledge.model.prompt import Task
 from node.knowledge.sourced_facts import SourcedFact
-from storage.model import Memory, Resident
+from storage.model import Memory, MemoryId
+from storage.rows.knowledge import model_inputs
 from storage.rows.maintenance import model_jobs
-from storage.rows.memory import memory_lists
-from storage.text.quotes import closing_question, is_short
-from storage.text.standing import is_own_words
+from storage.text.compare.wording import content_words
 
 TYPES: Final = ("person", "organization", "place", "project", "system", "tool", "event", "concept")
 LINKS: Final = (
@@ -30,27 +29,37 @@ LINKS: Final = (
 )
 EXTRACT: Final = Task(
     """Extract lasting facts from the numbered texts for a knowledge graph.
+Each text begins with the day on which it was said, and its speaker. Texts marked (context) only \
+help you to understand the others: take no fact from them alone.
 entities: named people, organizations, places and things.
-claims: one fact about an entity, as a short sentence with its name (value). aspect is its topic, \
-such as work, and key names the fact, such as employer. date is when it became true, as \
-YYYY-MM-DD, or empty if the text does not say. values is one if a new value of this key ends the \
-old one, as with an address, and many if several can be true, as with allergies. replaces is \
-the label of the known claim that it makes untrue, such as K2, or empty.
-links: a relation between two named entities.
+claims: one fact about an entity, as a short sentence with its name (value). Facts that can change \
+separately get separate claims. A plan is a fact too, and so is the end of something.
+- aspect is its topic, such as work, and key names the fact, such as employer.
+- values is one if a new value of this key ends the old one, as with an address, and many if \
+several can be true, as with allergies.
+- date is when it became or will become true, and until is its last day if the text limits it. \
+Write 2026-09-14, 2026-09 or 2026, as exact as the text allows. when has the words of the text \
+that tell the time. Leave all three empty if the text does not say.
+- replaces lists all claims that it makes untrue, such as "K2, K5": a new job may end an employer, \
+a role and a manager. If a text changes a fact of an earlier text, give both claims, and name the \
+earlier one as C1 if it is the first claim of your answer, and so on.
+links: a relation between two named entities that holds now.
 assertions: a speaker's opinion, decision or doubt about an entity.
 Copy each quote word for word from one text, with its typos, and long enough to stand alone. \
-Write each value and content in the language of its quote, and in the quote's own words: it is \
-rejected unless the texts have its names, its numbers and at least half of its words. Do not \
-translate, interpret or expand abbreviations. Use names instead of pronouns; "I" is the speaker, \
-and the entity "The user" has that name in every language. Prefer what the user says or confirms \
-to what the assistant says.
-Lines labelled K1, K2 and so on are known claims, as entity | aspect | key | value. Reuse their \
-entity for the same person or thing, and their aspect and key for the same fact. Never quote or \
-repeat them.
-Skip small talk, questions, guesses and general knowledge. Lists may be empty.""",
+Write each value and content wholly in the language of its quote, and in the quote's own words: it \
+is rejected unless the texts have its names, its numbers and at least half of its words. Only \
+write out a relative date such as "last Friday". Do not translate, interpret or expand \
+abbreviations. Use names instead of pronouns; "I" is the speaker. The entity "The user" has that \
+name in every language, but a German value would say "Der Nutzer". Prefer what the user says or \
+confirms to what the assistant says.
+Lines labelled K1, K2 and so on are known claims, as entity | aspect | key | value | day said. \
+Reuse their entity for the same person or thing, also under a nickname, and their aspect and key \
+for the same fact. Never quote them, and repeat one only if the user states it again.
+Skip small talk, questions, guesses, test data and general knowledge. Lists may be empty.""",
     {
         "entities": {"quote": (), "name": (), "type": TYPES},
-        "claims": dict.fromkeys(("quote", "entity", "aspect", "key", "value", "date"), ())
+        "claims": dict.fromkeys(("quote", "entity", "aspect", "key", "value"), ())
+        | dict.fromkeys(("when", "date", "until"), ())
         | {"values": ("one", "many"), "replaces": ()},
         "links": {"quote": (), "source": (), "type": LINKS, "target": ()},
         "assertions": {"quote": (), "entity": (), "predicate": get_args(Predicate), "content": ()},
@@ -68,48 +77,51 @@ def extraction_task(settings: LanguageModelSection) -> Task:
 
 
 async def extract_passages(
-    model: LanguageModel, passages: Sequence[Passage], known_room: int = MAX_KNOWN_CHARACTERS
+    model: LanguageModel,
+    new: Sequence[Passage],
+    known_room: int = MAX_KNOWN_CHARACTERS,
+    context_room: int = MAX_CONTEXT_CHARACTERS,
 ) -> list[SourcedFact]:
     """The supported facts in passages of one agent, user and scope. Raises as `model.ask`.
 
-    The model also sees up to `known_room` characters of current claims.
+    The model also sees so many characters of current claims, and of the turns before the passages.
+    Small talk is not sent.
     """
-    passages = await _with_questions(model, passages)
+    passages = await with_context(model, new, context_room)
+    if is_small_talk(passages):
+        return []
     known = await known_claims(model, passages, known_room)
-    lines = [each.line for each in passages]
+    lines = [each.shown for each in passages]
     sources = [each.memory for each in passages] + [each.memory for each in known]
     task = extraction_task(model.settings())
-    answer = await model.ask(task, lines, sources, [*map(shown_line, known)])
+    answer = await model.ask(task, lines, sources, [*map(dated_line, known)])
     types = task.lists["entities"]["type"]
     facts, counts = await trio.to_thread.run_sync(supported_facts, answer, passages, known, types)
     await model.context.db.transact(model_jobs.count_facts, counts)
     return facts
 
 
-async def _with_questions(model: LanguageModel, passages: Sequence[Passage]) -> list[Passage]:
-    """The passages, with the question before each short answer that comes without it."""
-    context = model.context
-    rows = [each.memory for each in passages]
-    places = {(row.sequence, row.position) for row in rows}
-    answers = [
-        row
-        for row in rows
-        if row.position and (row.sequence, row.position - 1) not in places
-        if is_short(row.content) and is_own_words(row)
-    ]
-    if not answers or (agent := context.agents.get(answers[0].agent_id)) is None:
-        return [*passages]
-    viewer = context.agents.viewer(agent.for_user(answers[0].user_id))
-    turns = [Resident.of(row, context.node.node_id) for row in answers]
-    around = await context.db.read(memory_lists.around, turns, 1, viewer, context.now())
-    asked = {
-        (row.sequence, (row.position or 0) + 1): Passage(row, text[slice(*span)], None)
-        for row in await model.read([row.id for rows in around for row in rows])
-        if not is_own_words(row) and (span := closing_question(text := scrub(row.content)))
-    }
-    questions = {row.id: asked.get((row.sequence, row.position or 0)) for row in answers}
-    pairs = ((questions.get(each.memory.id), each) for each in passages)
-    return [passage for pair in pairs for passage in pair if passage is not None]
+async def only_lost_facts(
+    model: LanguageModel, facts: Sequence[SourcedFact], read_before: Collection[MemoryId]
+) -> list[SourcedFact]:
+    """Leave out what the texts that were `read_before` have given already, in whatever words.
+
+    Otherwise a second reading would double their claims, and bring back those that have ended.
+    """
+    stated = await model.context.db.read(model_inputs.facts_of_texts, [*read_before])
+
+    def is_lost(each: SourcedFact) -> bool:
+        payload = each.fact.payload
+        if each.source.id not in read_before or each.fact.operation == "create_entity":
+            return True
+        text = payload.get("value") or payload.get("content") or payload.get("superseded_by")
+        if text is None:
+            return False  # a link, which has only one source
+        words = content_words(text)
+        known = (content_words(other) for source, other in stated if source == each.source.id)
+        return not any(words <= other or other <= words for other in known if other)
+
+    return [*filter(is_lost, facts)]
 
 
 async def extract_texts(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
+from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -138,8 +139,10 @@ class LanguageModel:
 async def _admit(
     tx: Tx, settings: LanguageModelSection, rule: Sendable, sources: Sequence[Memory], tokens: int
 ) -> None:
-    if len({(each.agent_id, each.project_id, each.user_id) for each in sources}) != 1:
-        raise InvalidInput("one request cannot have the texts of several agents or users")
+    if len({(each.project_id, each.user_id) for each in sources}) != 1:
+        raise InvalidInput("one request cannot have the texts of several projects or users")
+    if len({each.agent_id for each in sources if each.visibility is not Visibility.GLOBAL}) > 1:
+        raise InvalidInput("one request cannot have the private texts of several agents")
     if await providers.spend_tokens(tx, rule.now.date(), tokens) > settings.daily_tokens:
         raise BudgetSpent(
             f"the request needs up to {tokens} tokens, more than is left of today's "
@@ -147,5 +150,6 @@ async def _admit(
         )
     await providers.add(tx, settings.base_url or "", f"language model {settings.model}")
     now = await model_inputs.sendable(tx, rule, [each.id for each in sources])
-    if {(each.id, each.content) for each in now} != {(each.id, each.content) for each in sources}:
+    state = attrgetter("id", "content", "visibility")
+    if {*map(state, now)} != {*map(state, sources)}:
         raise SourceChanged

@@ -20,6 +20,7 @@ from node.knowledge.sourced_facts import THE_USER
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import graphs, model_inputs
 from storage.rows.knowledge.model_inputs import KnownClaim
+from storage.text.calendar_dates import day_of
 from storage.text.compare.wording import topics_of
 from storage.text.entity_names import GENERAL, canonical
 
@@ -39,12 +40,17 @@ def shown_line(claim: KnownClaim) -> str:
     return f"{claim.entity} | {claim.aspect} | {shown_key(claim)} | {value}"
 
 
+def dated_line(claim: KnownClaim) -> str:
+    """`shown_line` with the day on which the claim was said."""
+    return f"{shown_line(claim)} | {day_of(claim.said_at)}"
+
+
 async def known_claims(
     model: LanguageModel, passages: Sequence[Passage], room: int
 ) -> list[KnownClaim]:
     """The claims that matter most to the passages and fit into `room` characters."""
     context = model.context
-    first = passages[0].memory
+    first = next(each.memory for each in passages if each.is_new)
     agent = context.agents.get(first.agent_id)
     if agent is None or not room:
         return []
@@ -77,7 +83,7 @@ def _most_relevant(candidates: Sequence[KnownClaim], text: str, room: int) -> li
 
     chosen = []
     for claim in sorted(candidates, key=relevance, reverse=True):
-        room -= len(shown_line(claim))
+        room -= len(dated_line(claim))
         if room < 0:
             break
         chosen.append(claim)

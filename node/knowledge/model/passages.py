@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 from typing import Final, NamedTuple
 
 from mnemesh.scrub import scrub
 from node.knowledge.labels import shared_labels
-from node.knowledge.sourced_facts import speaker_of
+from node.knowledge.sourced_facts import THE_USER, speaker_of
 from storage.model import Memory
 
 MAX_CHARACTERS: Final = 4_000
 """The maximum total length of the texts in one request."""
+CONTEXT: Final = "(context)"
+_WEEKDAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 
 
 class Passage(NamedTuple):
@@ -21,14 +24,28 @@ class Passage(NamedTuple):
     text: str
     end: int | None
     """Where the next passage of the memory begins; None for the last."""
+    is_new: bool = True
+    """False for a turn that only helps to understand the others."""
+    colleague: str | None = None
+    """The agent that has stored it, if that is another."""
 
     @property
     def line(self) -> str:
-        """The passage as the model reads it, such as "2026-03-01 user: I like tea"."""
-        date = f"{self.memory.created_at:%Y-%m-%d}"
+        """The passage with its day and speaker, such as "2026-03-01 Sunday Ann: I like tea"."""
         speaker = speaker_of(self.memory) or self.memory.who
-        label = f"{date} {speaker}" if speaker else date
-        return f"{label}: {self.text}"
+        is_named = self.colleague in (None, speaker) or speaker == THE_USER
+        names = (speaker, None if is_named else f"({self.colleague})")
+        return f"{' '.join(filter(None, (day_label(self.memory.created_at), *names)))}: {self.text}"
+
+    @property
+    def shown(self) -> str:
+        """The passage as the model reads it."""
+        return self.line if self.is_new else f"{CONTEXT} {self.line}"
+
+
+def day_label(moment: datetime) -> str:
+    """A day with its weekday, without which a model cannot tell when "last Friday" was."""
+    return f"{moment:%Y-%m-%d} {_WEEKDAYS[moment.weekday()]}"
 
 
 def passage_of(memory: Memory, start: int = 0, size: int = MAX_CHARACTERS) -> Passage:

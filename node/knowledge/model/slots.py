@@ -1,18 +1,27 @@
-"""Decides in which slot a model's claim goes, and which value it ends. No IO."""
+"""Decides in which slot a model's claim goes, and which values it ends. No IO."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+from typing import Any, Final, NamedTuple
 
 from node.knowledge.labels import Labels
+from node.knowledge.model.fact_dates import FactDates
 from node.knowledge.model.known_claims import shown_key
 from node.knowledge.model.prompt import known_label
 from node.knowledge.sourced_facts import THE_USER
-from storage.model import Memory, MemoryId, id_text
+from storage.model import Memory, id_text
 from storage.rows.knowledge.model_inputs import KnownClaim
-from storage.text.compare.wording import numbers_in, topics_of
+from storage.text.calendar_dates import CalendarDate, end_moment, first_moment
+from storage.text.compare.wording import (
+    may_end_something,
+    numbers_in,
+    reports_change,
+    reports_ending,
+    topics_of,
+)
 from storage.text.entity_names import GENERAL, canonical, key_form
 
 USER_SLOTS: Final = {
@@ -30,6 +39,57 @@ _ONE_VALUE: Final = re.compile(
 """Keys that have one value at a time, for a model that does not say."""
 _MANY_VALUES: Final = re.compile(r"allerg|intoleran|medication|condition|hobb|like|child|pet\b")
 """Keys whose values end only one by one, since losing one could do harm."""
+_LABEL: Final = re.compile(r"\b[KC]\d+\b", re.IGNORECASE)
+
+
+class NewClaim(NamedTuple):
+    """A claim of the answer that has passed the check of evidence."""
+
+    item: Mapping[str, str]
+    number: int
+    """Its place in the answer, from 1."""
+    value: str
+    sentence: str
+    """The one that it quotes."""
+    source: Memory
+    dates: FactDates
+    is_sure: bool
+    """False if it may be an invention, which must not end a current value."""
+
+
+class Value(NamedTuple):
+    """A current value that a new claim can end: a known one, or one of the same answer."""
+
+    entity: str
+    slot: Mapping[str, str]
+    text: str
+    name: str
+    """Its id, or its text if it is not stored yet."""
+    origin: Memory
+    """Its own memory, or its source if it is not stored yet."""
+    said_at: datetime
+    holds_from: CalendarDate | None
+
+    def is_in(self, entity: str, slot: Mapping[str, str]) -> bool:
+        """Whether it is a value of this slot."""
+        is_same_slot = {*map(_plain, self.slot.items())} == {*map(_plain, slot.items())}
+        return is_same_slot and canonical(self.entity) == canonical(entity)
+
+    def is_ahead_of(self, moment: datetime) -> bool:
+        """Whether it is still a plan at that moment."""
+        return self.holds_from is not None and first_moment(self.holds_from) > moment
+
+
+class Placement(NamedTuple):
+    """How a new claim joins the graph."""
+
+    operation: str
+    fields: dict[str, Any]
+    """Its slot, and the values of that slot that it `replaces`."""
+    ended: Sequence[Value]
+    """The values of other slots that it ends."""
+    doubted: Sequence[Value]
+    """The values that the model wants to end, which a reviewer must confirm."""
 
 
 class Slots:
@@ -37,38 +97,50 @@ class Slots:
 
     def __init__(self, known: Sequence[KnownClaim]) -> None:
         self._known = {known_label(number): each for number, each in enumerate(known, 1)}
-        self._successors: dict[MemoryId, str] = {}
-        """For a known claim that this answer has replaced, the value now in its place."""
+        self._values = {label: _value_of(each) for label, each in self._known.items()}
+        """By label. Once the answer has replaced a value, its label stands for the successor."""
 
     def meant_by(self, item: Mapping[str, str]) -> list[KnownClaim]:
-        """The known claim that an item says it replaces, else those in the item's slot."""
-        named = self._named(item)
-        return self._in_slot(item) if named is None else [named]
+        """The known claims that an item says it replaces, else those in the item's slot."""
+        named = [self._known[label] for label in _labels(item) if label in self._known]
+        return named or self._in_slot(item)
 
-    def addition(self, item: Mapping[str, str]) -> tuple[str, dict[str, Any]]:
-        """The operation and the slot with which an item joins the current values."""
-        return "add_claim_value", self._slot(item)
+    def place(self, claim: NewClaim) -> Placement:
+        """Decide on the slot of a claim, and on what it ends."""
+        item = claim.item
+        entity = item["entity"]
+        known = self._in_slot(item)
+        slot = _slot_of(known[0]) if known else _new_slot(item)
+        named = self._named(item) or self._with_other_amount(claim, slot)
+        is_set = _has_one_value(item) and not _leaves_the_present(claim, named)
+        if is_set and not claim.is_sure:
+            named = named or [each for each in self._current() if each.is_in(entity, slot)]
+        named = [each for each in named if canonical(each.text) != canonical(claim.value)]
+        accepted = [each for each in named if self._may_end(each, claim)]
+        fields: dict[str, Any] = {**slot}
+        if replaced := [each.name for each in accepted if each.is_in(entity, slot)]:
+            fields["replaces"] = replaced[0] if len(replaced) == 1 else replaced
 
-    def change(
-        self, item: Mapping[str, str], value: str, source: Memory
-    ) -> tuple[str, dict[str, Any]]:
-        """The operation and the slot with which `value` ends what the item makes outdated."""
-        named = self._named(item)
-        if _has_one_value(item) and (named is None or named in self._in_slot(item)):
-            return "set_claim_value", self._slot(item)
-        old = named or self._with_other_amount(item)
-        if old is None or not _may_end(old, value, source):
-            return self.addition(item)
-        slot: dict[str, Any] = _slot_of(old)
-        successor = self._successors.get(old.memory.id)
-        if canonical(value) != canonical(successor or old.memory.content):
-            slot["replaces"] = successor or id_text(old.memory.id)
-            self._successors[old.memory.id] = value
-        return "add_claim_value", slot
+        said_at = claim.source.created_at
+        new = Value(
+            entity, slot, claim.value, claim.value, claim.source, said_at, claim.dates.start
+        )
+        self._values |= {label: new for label, each in self._values.items() if each in accepted}
+        self._values[f"C{claim.number}"] = new
+        operation = "set_claim_value" if is_set and claim.is_sure else "add_claim_value"
+        doubted = [each for each in named if each not in accepted]
+        return Placement(
+            operation,
+            fields,
+            ended=[each for each in accepted if not each.is_in(entity, slot)],
+            doubted=doubted,
+        )
 
-    def _named(self, item: Mapping[str, str]) -> KnownClaim | None:
-        claim = self._known.get(item["replaces"].strip("[]").upper())
-        return claim if claim and canonical(claim.entity) == canonical(item["entity"]) else None
+    def _current(self) -> list[Value]:
+        return _distinct(self._values.values())
+
+    def _named(self, item: Mapping[str, str]) -> list[Value]:
+        return _distinct(self._values[label] for label in _labels(item) if label in self._values)
 
     def _in_slot(self, item: Mapping[str, str]) -> list[KnownClaim]:
         return [
@@ -79,27 +151,73 @@ class Slots:
             and shown_key(each) in (key_form(item["key"]), _key(item))
         ]
 
-    def _slot(self, item: Mapping[str, str]) -> dict[str, str]:
-        known = self._in_slot(item)
-        return _slot_of(known[0]) if known else _new_slot(item)
-
-    def _with_other_amount(self, item: Mapping[str, str]) -> KnownClaim | None:
-        """The known value that an item repeats with other numbers, as with a new dose."""
-        if item["values"].lower() != "one" or not numbers_in(item["value"]):
-            return None
+    def _with_other_amount(self, claim: NewClaim, slot: Mapping[str, str]) -> list[Value]:
+        """The value that a claim repeats with other numbers, as with a new dose."""
+        item = claim.item
+        if item["values"].lower() != "one" or _has_one_value(item) or not numbers_in(item["value"]):
+            return []
+        in_slot = (each for each in self._current() if each.is_in(item["entity"], slot))
         topics = topics_of(item["value"])
-        amounts = (each for each in self._in_slot(item) if numbers_in(each.memory.content))
-        return next((each for each in amounts if topics_of(each.memory.content) == topics), None)
+        return [x for x in in_slot if numbers_in(x.text) and topics_of(x.text) == topics][:1]
+
+    def _may_end(self, old: Value, new: NewClaim) -> bool:
+        """Whether the model's verdict applies without a review."""
+        source = new.source
+        if not new.is_sure or old.said_at > source.created_at:
+            return False
+        if not Labels.of(source).can_replace(old.origin):
+            return False
+        topics = topics_of(f"{new.value} {source.content}")
+        if _subject_of(old) & topics:
+            return True
+        if _MANY_VALUES.search(old.slot["claim_key"]):
+            # An allergy to wasps does not end one to nuts, but "I stopped the pills" ends a drug.
+            others = (each for each in self._current() if each.is_in(old.entity, old.slot))
+            return reports_ending(new.sentence) and not any(_subject_of(x) & topics for x in others)
+        is_same_entity = canonical(old.entity) == canonical(new.item["entity"])
+        is_change = reports_change(new.sentence) or reports_ending(new.sentence)
+        return is_same_entity or is_change or bool(topics_of(old.entity) & topics)
 
 
-def _may_end(old: KnownClaim, value: str, source: Memory) -> bool:
-    if old.memory.created_at > source.created_at or not Labels.of(source).can_replace(old.memory):
-        return False
-    if not _MANY_VALUES.search(old.claim_key):
+def _labels(item: Mapping[str, str]) -> list[str]:
+    return [each.upper() for each in _LABEL.findall(item["replaces"])]
+
+
+def _distinct(values: Iterable[Value]) -> list[Value]:
+    return [*{each.name: each for each in values}.values()]
+
+
+def _plain(field: tuple[str, str]) -> tuple[str, str]:
+    return field[0], key_form(field[1])
+
+
+def _subject_of(value: Value) -> set[str]:
+    return topics_of(value.text) - topics_of(value.entity)
+
+
+def _leaves_the_present(claim: NewClaim, named: Sequence[Value]) -> bool:
+    """Whether a claim tells of what is over, or calls off a plan. Neither is the new value."""
+    said_at = claim.source.created_at
+    until = claim.dates.until
+    if until is not None and end_moment(until) <= said_at:
         return True
-    # An allergy to wasps does not end one to nuts, whatever the model says.
-    subject = topics_of(old.memory.content) - topics_of(old.entity)
-    return bool(subject & topics_of(f"{value} {source.content}"))
+    start = claim.dates.start
+    if start and first_moment(start) > said_at and not may_end_something(claim.value):
+        return False  # a postponed plan
+    return bool(named) and all(each.is_ahead_of(said_at) for each in named)
+
+
+def _value_of(claim: KnownClaim) -> Value:
+    memory = claim.memory
+    return Value(
+        claim.entity,
+        _slot_of(claim),
+        memory.content,
+        id_text(memory.id),
+        memory,
+        claim.said_at,
+        claim.holds_from,
+    )
 
 
 def _slot_of(claim: KnownClaim) -> dict[str, str]:

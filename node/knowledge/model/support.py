@@ -18,7 +18,7 @@ from node.knowledge.sourced_facts import THE_USER
 from storage.model import Memory
 from storage.rows.knowledge.model_inputs import KnownClaim
 from storage.text.compare import wording
-from storage.text.entity_names import MAX_NAME, refusal_of_name
+from storage.text.entity_names import MAX_NAME, canonical, refusal_of_name
 from storage.text.languages import word_set, words_of
 from storage.text.lexicon import ANY_NEGATIONS
 from storage.text.quotes import MAX_WHOLE_CHARS, closing_question, is_short
@@ -28,7 +28,7 @@ from storage.text.terms import query_words, text_terms
 
 FRAGMENT_WORDS: Final = 2
 """Words up to which a quote is not understood without its sentence."""
-_YES: Final = word_set(
+YES: Final = word_set(
     "yes yeah yep yup correct exactly ja genau oui si sim да 是 是的 对 对的 はい نعم"
 )
 
@@ -60,8 +60,10 @@ class Quote(NamedTuple):
 
 
 def locate_quote(quoted: str, passages: Sequence[Passage]) -> Quote | None:
-    """Where a model's quote is from. If the assistant said it too, the user's turn is chosen."""
-    for passage in sorted(passages, key=lambda each: not is_own_words(each.memory)):
+    """Where a model's quote is from. A new text is preferred, and then the user's own."""
+    for passage in sorted(
+        passages, key=lambda each: (not each.is_new, not is_own_words(each.memory))
+    ):
         text = find_quote(quoted, passage.text)
         if text and text in passage.memory.content:
             return Quote(passage, text)
@@ -76,9 +78,11 @@ def confirmation_of(quote: Quote, passages: Sequence[Passage]) -> Memory | None:
         return None
     if not (is_short(quote.passage.text) or quote.text in quote.passage.text[question.start :]):
         return None
-    for memory, text, _ in passages:
+    for each in passages:
+        memory = each.memory
         is_next = (memory.sequence, memory.position) == (asking.sequence, asking.position + 1)
-        if is_next and is_own_words(memory) and _YES.intersection(words_of(text)[:1]):
+        is_yes = is_own_words(memory) and YES.intersection(words_of(each.text)[:1])
+        if each.is_new and is_next and is_yes and memory.agent_id == asking.agent_id:
             return memory
     return None
 
@@ -98,16 +102,18 @@ class Origins:
         nearest = [*passages[at::-1], *passages[at + 1 :]]
         self._texts = [_Line(each.memory, each.line) for each in nearest]
         self._known = [_Line(each.memory, shown_line(each)) for each in known]
+        self._of_entity = {canonical(each.entity): each.memory for each in reversed(known)}
 
     def of_name(self, name: str) -> Memory | None:
-        """The text that has a name, else a known claim that has it and that the texts refer to.
+        """The text that has a name, else a known claim that has it.
 
-        "My sister" refers to "The user's sister is Ines Roth", and so does "Ines".
+        "My sister" refers to "The user's sister is Ines Roth", and so does "Ines". If no word leads
+        to the name, as from "Kati" or "we", it must be that of a known entity.
         """
         if not name or len(name) > MAX_NAME or refusal_of_name(name, "person"):
             return None
         source = self._texts[0].memory
-        if name == THE_USER and source.user_id is not None and is_own_words(source):
+        if name == THE_USER and source.user_id is not None:
             return source
         whole = re.compile(wording.whole_name(name), re.IGNORECASE)
         for line in self._texts:
@@ -117,7 +123,8 @@ class Origins:
             return None
         topics = wording.topics_of(" ".join(line.text for line in self._texts))
         naming = (line for line in self._known if whole.search(line.text))
-        return next((x.memory for x in naming if topics & wording.topics_of(x.text)), None)
+        referred_to = (x.memory for x in naming if topics & wording.topics_of(x.text))
+        return next(referred_to, None) or self._of_entity.get(canonical(name))
 
     def of_statement(self, statement: str, names: Sequence[str]) -> list[Memory] | None:
         """What a statement takes its words from; None if the texts do not support its wording.
@@ -133,8 +140,10 @@ class Origins:
         lent: list[Memory] = []
         missing = 0
         for forms in query_words(words):
+            if not wording.USER_WORDS.isdisjoint(forms):
+                continue
             if text := _first_with(forms, self._texts):
-                said.append(text)
+                said.append(text if wording.has_topic(forms) else self._texts[0].memory)
             elif claim := _first_with(forms, self._known):
                 lent += [claim] if wording.has_topic(forms) else []
             elif forms[0] in capitalised and wording.has_topic(forms):
@@ -148,7 +157,8 @@ class Origins:
     def of_labels(self, labels: str) -> list[Memory]:
         """The texts that have words of an aspect and a key."""
         words = query_words(labels.replace("_", " "))
-        return [text for forms in words if (text := _first_with(forms, self._texts))]
+        topical = filter(wording.has_topic, words)
+        return [text for forms in topical if (text := _first_with(forms, self._texts))]
 
     def has_numbers_of(self, statement: str) -> bool:
         """Whether every number of a statement is in the texts."""

@@ -12,15 +12,15 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Final
 
 import trio
 
 from node.config.sections import LanguageModelSection
-from node.knowledge.labels import shared_labels
-from node.knowledge.model import synthesis
+from node.knowledge.model.batches import ATTEMPTS, PATIENCE, batch_of, room_beside
+from node.knowledge.model.conversation import MAX_CONTEXT_CHARACTERS
+from node.knowledge.model.dreams import dream
 from node.knowledge.model.errors import (
     BadAnswer,
     BudgetSpent,
@@ -30,10 +30,11 @@ from node.knowledge.model.errors import (
     ModelUnavailable,
     UnclearFault,
 )
-from node.knowledge.model.extraction import extract_passages
+from node.knowledge.model.extraction import extract_passages, only_lost_facts
 from node.knowledge.model.gateway import ACTOR, LanguageModel, SourceChanged
 from node.knowledge.model.known_claims import MAX_KNOWN_CHARACTERS
-from node.knowledge.model.passages import MAX_CHARACTERS, Passage, passage_of
+from node.knowledge.model.passages import Passage
+from node.knowledge.model.summaries import summarise_turns
 from node.knowledge.sourced_facts import THE_USER, SourcedFact, apply_each, by_rules, propose_facts
 from node.process.periodic import every
 from storage.activity import REST_S
@@ -42,7 +43,6 @@ from storage.health import TaskKind
 from storage.model import AgentProfile, Memory
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import model_inputs
-from storage.rows.knowledge.model_inputs import DueGraph
 from storage.rows.maintenance import model_jobs
 from storage.rows.maintenance.model_jobs import EXTRACT, Job
 from storage.rows.memory import sessions
@@ -54,17 +54,12 @@ TASK: Final = "language model"
 INTERVAL_S: Final = 5.0
 STEPS: Final = 20
 """Batches per tick."""
-BATCH: Final = 20
-"""Texts per request."""
-ATTEMPTS: Final = 3
 LOOKBACK: Final = timedelta(seconds=90)
 """How long after its history row a write may commit."""
 FIRST_WAIT: Final = timedelta(seconds=5)
 LONGEST_WAIT: Final = timedelta(minutes=5)
 LONGEST_RETRY_AFTER_S: Final = 3_600.0
 DREAM_CHECK: Final = timedelta(minutes=1)
-SUMMARIES: Final = 10
-"""Entity summaries per dreaming pass."""
 MAX_TURNS: Final = 5_000
 """The last turns of a session that its summary can draw on."""
 
@@ -178,9 +173,9 @@ class ModelWorker:
             self._revived_for = limit
 
     async def _next_job(self) -> bool:
-        """Work on the oldest job and those that can share its request; False if there is none."""
+        """Work on the oldest due job and those that share its request; False if there is none."""
         db = self._context.db
-        jobs = await db.read(model_jobs.next_batch, BATCH)
+        jobs = await db.read(model_jobs.next_batch, PATIENCE, self._context.now())
         if not jobs:
             return False
         rows = {each.id: each for each in await self.model.read([job.memory_id for job in jobs])}
@@ -190,7 +185,7 @@ class ModelWorker:
             return True
         first = rows[jobs[0].memory_id]
         agent = agents[jobs[0].memory_id]
-        batch = await trio.to_thread.run_sync(_batch, jobs, rows)
+        batch = await trio.to_thread.run_sync(batch_of, jobs, rows)
         try:
             if jobs[0].kind == EXTRACT:
                 await self._extract(agent, batch)
@@ -219,8 +214,11 @@ class ModelWorker:
 
     async def _extract(self, agent: AgentProfile, batch: Sequence[tuple[Job, Passage]]) -> None:
         passages = [passage for _, passage in batch if passage.text.strip()]
-        known_room = _known_room(batch[0][0])
-        facts = await extract_passages(self.model, passages, known_room) if passages else []
+        head, _ = batch[0]
+        rooms = (room_beside(head, x) for x in (MAX_KNOWN_CHARACTERS, MAX_CONTEXT_CHARACTERS))
+        facts = await extract_passages(self.model, passages, *rooms) if passages else []
+        if read_before := {job.memory_id for job, _ in batch if job.is_repeat}:
+            facts = await only_lost_facts(self.model, facts, read_before)
 
         async def finish(tx: Tx) -> None:
             done = [job for job, passage in batch if passage.end is None]
@@ -229,7 +227,10 @@ class ModelWorker:
                 if passage.end is not None:
                     await model_jobs.advance(tx, job, passage.end)
 
-        made = await propose_facts(self._context, agent, facts, ACTOR, only_news=True, also=finish)
+        # If a text has changed meanwhile, all are read again, since others may have lent it words.
+        made = await propose_facts(
+            self._context, agent, facts, ACTOR, only_news=True, whole=True, also=finish
+        )
         settings = self.model.settings()
         if not (settings.apply or (settings.profiles and agent.user_id is not None)):
             made = [x for x in made if settings.profiles and x.payload.get("entity") == THE_USER]
@@ -257,7 +258,7 @@ class ModelWorker:
             first = max(session.next_position - MAX_TURNS, 0)
             turns = await db.read(sessions.turns, session, now, MAX_TURNS, first)
             if len(turns := await self.model.read([each.id for each in turns])) > 1:
-                await synthesis.summarise_turns(self.model, agent, session.key, turns)
+                await summarise_turns(self.model, agent, session.key, turns)
         await db.transact(model_jobs.complete, [job], now)
 
     async def _failed(
@@ -287,61 +288,10 @@ class ModelWorker:
         agent = context.agents.get(graph.agent_id)
         try:
             if agent is not None and agent.project_id == graph.project_id:
-                await self._dream(agent.for_user(graph.user_id), graph)
+                await dream(self.model, agent.for_user(graph.user_id), graph.graph_id)
         except MnemeshError as error:
             if not isinstance(error, Unavailable) or isinstance(error, ModelGaveUp):
                 await context.db.transact(model_inputs.mark_dreamed, graph.graph_id, now)
             raise
         await context.db.transact(model_inputs.mark_dreamed, graph.graph_id, now)
         return True
-
-    async def _dream(self, agent: AgentProfile, graph: DueGraph) -> None:
-        """Summarise changed entities, propose corrections, and summarise what was learnt."""
-        written = 0
-        db = self._context.db
-        model = self.model
-        for entity in await db.read(model_inputs.changed_entities, graph.graph_id, 10 * SUMMARIES):
-            if written < SUMMARIES:
-                written += await self._summarise_claims(agent, graph, entity)
-        try:
-            changes = await synthesis.suggest_changes(model, graph.graph_id)
-            await propose_facts(self._context, agent, changes, ACTOR)
-        except (BadAnswer, SourceChanged, NotFound) as error:
-            log.warning("consolidation is left to the next pass: %s", error)
-        await self._summarise_claims(agent, graph, None)
-
-    async def _summarise_claims(
-        self, agent: AgentProfile, graph: DueGraph, entity: bytes | None
-    ) -> bool:
-        """Whether the model was asked for the summary of an entity, or of the newest claims."""
-        rule = self.model.sendable()
-        claims = await self._context.db.read(model_inputs.claims, rule, graph.graph_id, entity)
-        try:
-            with suppress(SourceChanged, NotFound):  # its texts or its entity were just deleted
-                return await synthesis.summarise_claims(self.model, agent, claims, entity)
-        except BadAnswer as error:
-            log.warning("a summary is left to the next pass: %s", error)
-        return True
-
-
-def _known_room(job: Job) -> int:
-    """Characters for known claims. The last attempt has none, in case the server refuses one."""
-    failures = job.attempts + job.timeouts
-    return MAX_KNOWN_CHARACTERS >> failures if failures < ATTEMPTS - 1 else 0
-
-
-def _batch(jobs: Sequence[Job], rows: dict[bytes, Memory]) -> list[tuple[Job, Passage]]:
-    """The first job and those that fit its request, with their next passages."""
-    head = jobs[0]
-    failures = min(head.attempts + head.timeouts, ATTEMPTS)
-    first = passage_of(rows[head.memory_id], head.start, MAX_CHARACTERS >> failures)
-    batch = [(head, first)]
-    room = MAX_CHARACTERS - len(first.text)
-    for job in jobs[1:] if head.kind == EXTRACT and not failures else ():
-        row = rows[job.memory_id]
-        is_alike = shared_labels(row) == shared_labels(first.memory)
-        if is_alike and not (job.start or job.attempts or job.timeouts):
-            if (room := room - len(row.content)) < 0:
-                break
-            batch.append((job, passage_of(row)))
-    return batch

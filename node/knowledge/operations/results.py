@@ -132,9 +132,11 @@ class ClaimValue(CamelResult):
     source_id: str | None
     source_path: str | None
     source_root: str | None
+    holds_from: str | None = None  # a year, a month or a day
+    holds_until: str | None = None
 
 
-class ClaimInfo(ClaimValue):
+class ClaimInfo(ClaimValue, kw_only=True):
     """A value of a claim, with the source and evidence of the operation that made it."""
 
     evidence: list[JsonObject]

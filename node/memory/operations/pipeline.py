@@ -20,9 +20,12 @@ from node.memory.pipeline import decisions
 from node.memory.pipeline.decisions import DecisionWithMemories
 from storage.model import id_text, iso_time
 from storage.rows.maintenance import memory_jobs, model_jobs
+from storage.rows.maintenance.model_jobs import ToReview
 
 MAX_DEAD: Final = 20
 """Maximum permanently failed jobs that the status lists."""
+MAX_GRAPHS: Final = 20
+"""Maximum graphs with waiting proposals that the status lists."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -91,10 +94,20 @@ class DecisionPage(Result):
     offset: int
 
 
+class WaitingProposals(CamelResult):
+    """The proposals of one graph that wait for review. Only an administrator sees the user's id."""
+
+    agent: str
+    is_of_user: bool
+    user_id: str | None
+    count: int
+
+
 class LanguageModelState(CamelResult):
     """The language model: its waiting jobs, which `jobs` includes, and today's tokens.
 
     The facts of all its answers so far were accepted, replaced by their quotation, or dropped.
+    `proposals` wait for review, most of them in the graphs `toReview`.
     """
 
     model: str | None
@@ -104,6 +117,8 @@ class LanguageModelState(CamelResult):
     facts_accepted: int
     facts_quoted: int
     facts_dropped: int
+    proposals: int = 0
+    to_review: list[WaitingProposals] = msgspec.field(default_factory=list)
 
 
 class PipelineState(Result):
@@ -131,6 +146,7 @@ async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
     if (chosen := model.settings()).is_on:
         waiting = await db.read(model_jobs.waiting)
         facts = await db.read(model_jobs.fact_counts)
+        pending, owners = await db.read(model_jobs.to_review, MAX_GRAPHS)
         state = LanguageModelState(
             model=chosen.model,
             waiting=waiting,
@@ -139,8 +155,16 @@ async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
             facts_accepted=facts.accepted,
             facts_quoted=facts.quoted,
             facts_dropped=facts.dropped,
+            proposals=pending,
+            to_review=[_waiting_info(call, each) for each in owners],
         )
     return PipelineState(settings.enabled, settings.destructive, jobs, dead, state)
+
+
+def _waiting_info(call: Call, waiting: ToReview) -> WaitingProposals:
+    agent = call.services.agents.display_name(waiting.agent_id) or id_text(waiting.agent_id)
+    user_id = waiting.user_id if Permission.ADMIN in call.credential.permissions else None
+    return WaitingProposals(agent, waiting.user_id is not None, user_id, waiting.proposals)
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/pipeline/retry"), rate="admin")

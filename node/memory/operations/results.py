@@ -144,6 +144,13 @@ class Signal(Result):
     weight: Omittable[float] = UNSET
 
 
+class OutdatedFact(Result):
+    """A fact that has ended: the key or the text of its claim, or empty for the whole memory."""
+
+    fact: str
+    since: str  # a year, a month or a day
+
+
 class HitInfo(HitRecord):
     """A memory that a recall found, with its score."""
 
@@ -165,6 +172,7 @@ class HitInfo(HitRecord):
     explain: Omittable[dict[str, Signal]] = UNSET
     # ids of current memories that replace the same one as this hit, but say something else
     conflicts_with: Omittable[list[str]] = UNSET
+    outdated: Omittable[list[OutdatedFact]] = UNSET  # what it says that no longer holds
 
 
 class HistoryEvent(Result):
@@ -315,6 +323,7 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
         relevance=round(hit.relevance, 6),
         rewordings=[*map(id_text, hit.rewordings)] or UNSET,
         conflicts_with=[*map(id_text, hit.conflicts_with)] or UNSET,
+        outdated=[OutdatedFact(*each) for each in hit.outdated] or UNSET,
         claim=hit.claim or UNSET,
         unconfirmed=(hit.tier != "mesh" and services.search.is_unconfirmed(hit.memory)) or UNSET,
         around=_neighbours(services, hit) if hit.around else UNSET,

@@ -83,7 +83,7 @@ async def apply(
     for memory_id, mark in others.items():
         row = rows[memory_id]
         if context.derivations.follows(row.agent_id) and await _is_writable(tx, context, row):
-            await _pass_on(tx, context, row, mark, actor)
+            await pass_on(tx, context, row, mark, actor)
     await corrections.mark(tx, others)
     current = [memory_id for memory_id, mark in others.items() if mark.successor is None]
     await context.deliveries.offer(tx, current, context.embedder.model_id)
@@ -98,7 +98,7 @@ async def end(
     derived = await _derived(tx, context, rows)
     rows = [*rows, *(row for row in derived if row.id != mark.successor)]
     successors = {row.id: mark.successor for row in rows}
-    await context.derivations.ended(tx, rows, mark.since, actor)
+    await context.derivations.ended(tx, rows, mark.successor, mark.since, actor)
     await supersede_rows(tx, context.node, rows, successors, actor=actor, at=mark.since)
 
 
@@ -106,11 +106,11 @@ async def resume(
     tx: Tx, context: WriteContext, old: Memory, actor: str, mark: Mark = CURRENT
 ) -> None:
     """Undo `end` for a locked row, which a colleague's `mark` may still supersede."""
-    await _pass_on(tx, context, old, mark, actor)
+    await pass_on(tx, context, old, mark, actor)
     await _renew(tx, context, {old.id: mark}, actor)
 
 
-async def _pass_on(tx: Tx, context: WriteContext, row: Memory, mark: Mark, actor: str) -> None:
+async def pass_on(tx: Tx, context: WriteContext, row: Memory, mark: Mark, actor: str) -> None:
     """End or resume what was derived from a locked row, which is about to get this mark."""
     derived = await _derived(tx, context, [row])
     if mark.successor is None:
@@ -120,7 +120,7 @@ async def _pass_on(tx: Tx, context: WriteContext, row: Memory, mark: Mark, actor
         await _renew(tx, context, ended, actor)
         return
     assert mark.since is not None
-    await context.derivations.ended(tx, [row, *derived], mark.since, actor)
+    await context.derivations.ended(tx, [row, *derived], mark.successor, mark.since, actor)
     if derived:
         successors = {each.id: mark.successor for each in derived}
         await supersede_rows(tx, context.node, derived, successors, actor=actor, at=mark.since)
@@ -149,7 +149,7 @@ async def _derived(tx: Tx, context: WriteContext, rows: Sequence[Memory]) -> lis
 
     Hidden ones follow too, so that they are as current as their source when they return.
     """
-    made = {*await context.derivations.descendants(tx, rows)} - {row.id for row in rows}
+    made = {*await context.derivations.ending_with(tx, rows)} - {row.id for row in rows}
     if not made:
         return []
     states = {row.superseded_by for row in rows}

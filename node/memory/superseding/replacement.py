@@ -13,7 +13,7 @@ from typing import Final
 from node.index.context import IndexContext
 from node.index.correction_index import Predecessor
 from node.memory.context import WriteContext
-from node.memory.superseding.marks import store_version
+from node.memory.superseding.marks import apply, store_version
 from node.memory.writing.drafts import DEFAULT_IMPORTANCE, DEFAULT_TYPE, Draft
 from storage.errors import InvalidInput, MnemeshError, NotFound, StateConflict
 from storage.filters import visible
@@ -141,6 +141,29 @@ async def take_over(
     """`as_successor` for a stored memory, which gets a new version."""
     (old,) = await memories.by_ids(tx, [memory_id], lock=True)
     return await store_version(tx, context, old, await as_successor(tx, old, earlier))
+
+
+async def replace_claims(
+    tx: Tx, context: WriteContext, ids: Sequence[MemoryId], successor: MemoryId, actor: str
+) -> None:
+    """Let a stored claim name those that it replaces, and supersede them if it holds already.
+
+    It gets no new version, since peers are sent a withdrawal of each claim that ends.
+    """
+    new, *earlier = await _locked_in_order(tx, [successor, *ids])
+    inherited = await memories.by_ids(tx, [name for row in earlier for name in row.corrects])
+    # A plan that is called off has replaced nothing.
+    ended = [row for row in inherited if row.superseded_by is not None]
+    ended.sort(key=lambda row: row.first_hlc, reverse=True)
+    names = tuple(dict.fromkeys((*new.corrects, *ids, *(x.id for x in ended[:MAX_INHERITED]))))
+    await corrections.set_names(tx, successor, names)
+    tx.changes.marked.add(successor)  # the index reads the names from its row
+    await apply(tx, context, ids, actor)
+
+
+async def _locked_in_order(tx: Tx, ids: Sequence[MemoryId]) -> list[Memory]:
+    rows = {row.id: row for row in await memories.by_ids(tx, ids, lock=True)}
+    return [rows[each] for each in ids]
 
 
 async def release(tx: Tx, context: WriteContext, old: Memory) -> None:

@@ -42,6 +42,7 @@ from node.search.mesh.default_reach import default_reach
 from node.search.mesh.recall import recall_mesh
 from node.search.neighbours import with_neighbours
 from node.search.operations.results import Recalled, recalled
+from node.search.outdated_hits import with_verdicts
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
 from node.search.recall import RecallResult
 from node.search.settings import RecallReach
@@ -230,6 +231,8 @@ async def recall_within_reach(call: Call, given: RecallInput, query: RecallQuery
         found = await recall_mesh(
             context, call.services.mesh, query, auto=reach == "auto", by_default=reach == "project"
         )
+    if context.graph_owners and not given.fast:
+        found = await with_verdicts(context, query, found)
     if given.around:
         found = await with_neighbours(context, query, found, given.around)
     call.services.recall_log.add(agent, given.query, found, time.perf_counter() - started)

@@ -97,9 +97,14 @@ def _is_later(one: Resident, other: Resident) -> bool:
     return one.details.sequence == other.details.sequence and _moment(one) > _moment(other)
 
 
-def _asks_for_the_present(question: Question) -> bool:
-    if question.wanted is not Wanted.LATEST or question.periods or not question.is_sentence:
-        return False
-    is_short = len(question.words) <= MAX_QUESTION_WORDS
+def asks_about_the_past(question: Question) -> bool:
+    """Whether a question names a time, asks for an earlier value, or is in the past tense."""
+    if question.wanted is not Wanted.LATEST or question.periods:
+        return True
     opening = parse(question.text[:60]).words[:4]
-    return is_short and not has_phrase(question.language.past_tense, opening)
+    return has_phrase(question.language.past_tense, opening)
+
+
+def _asks_for_the_present(question: Question) -> bool:
+    is_short = len(question.words) <= MAX_QUESTION_WORDS
+    return question.is_sentence and is_short and not asks_about_the_past(question)

@@ -130,6 +130,8 @@ CREATE TABLE public.entity_attributes (
     version_root_id public.memory_id NOT NULL,
     previous_attribute_id public.memory_id,
     proposal_id public.id16 NOT NULL,
+    holds_from text,
+    holds_until text,
     CONSTRAINT entity_attributes_confidence_check CHECK (((confidence >= (0)::double precision) AND (confidence <= (1)::double precision))),
     CONSTRAINT entity_attributes_kind_check CHECK ((kind = ANY (ARRAY['attribute'::text, 'constraint'::text]))),
     CONSTRAINT entity_attributes_version_check CHECK ((version >= 1))
@@ -301,7 +303,9 @@ CREATE VIEW public.claims AS
         END AS status,
     m.superseded_at,
     m.scope_label,
-    m.metadata
+    m.metadata,
+    a.holds_from,
+    a.holds_until
    FROM (public.entity_attributes a
      JOIN public.memory_rows m ON (((m.id)::bytea = (a.id)::bytea)));
 
@@ -312,7 +316,7 @@ CREATE FUNCTION public.claims_at(as_of timestamp with time zone) RETURNS SETOF p
            previous_attribute_id, proposal_id, superseded_by, importance, pinned, created_at, updated_at, content,
            CASE WHEN as_of IS NOT NULL AND status = 'superseded' AND true_at(created_at, superseded_at, as_of)
                 THEN 'active' ELSE status END,
-           superseded_at, scope_label, metadata
+           superseded_at, scope_label, metadata, holds_from, holds_until
     FROM claims WHERE true_at(created_at, NULL, as_of)
 $$;
 
@@ -433,6 +437,12 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
+
+CREATE FUNCTION public.first_moment(day text) RETURNS timestamp with time zone
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT (day || right('-01-01', 10 - length(day)))::timestamp AT TIME ZONE 'UTC'
+$$;
 
 CREATE FUNCTION public.floors_forward() RETURNS trigger
     LANGUAGE plpgsql
@@ -1251,7 +1261,8 @@ CREATE TABLE public.entities (
     updated_at timestamp with time zone NOT NULL,
     mentions integer DEFAULT 0 NOT NULL,
     summary_id bytea,
-    last_synthesized_at timestamp with time zone
+    last_synthesized_at timestamp with time zone,
+    dreamed_claims text
 );
 ALTER TABLE ONLY public.entities ALTER COLUMN description SET STATISTICS 0;
 ALTER TABLE ONLY public.entities ALTER COLUMN archive_reason SET STATISTICS 0;
@@ -1360,7 +1371,8 @@ ALTER TABLE public.deliveries ALTER COLUMN seq ADD GENERATED ALWAYS AS IDENTITY 
 CREATE TABLE public.derived_memories (
     memory_id public.memory_id NOT NULL,
     source_id public.memory_id NOT NULL,
-    graph_id integer NOT NULL
+    graph_id integer NOT NULL,
+    is_quoted boolean DEFAULT false NOT NULL
 );
 
 CREATE TABLE public.diff_marks (

@@ -15,6 +15,7 @@ from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge.entities import from_record, write
+from storage.text.calendar_dates import CalendarDate, end_moment, first_moment
 
 SQL = load("claims")
 CLAIM = "semantic"
@@ -57,11 +58,18 @@ class Claim:
     proposal_id: bytes
     """The operation that made the claim and has its evidence."""
     created_at: datetime
-    """When it became true."""
+    """When it became true; for a plan, or a text such as "last week", when it was said."""
     updated_at: datetime
     superseded_at: datetime | None = None
     scope_label: str | None = None
     metadata: str | None = None
+    holds_from: CalendarDate | None = None
+    holds_until: CalendarDate | None = None
+
+    @property
+    def starts_at(self) -> datetime:
+        """See `start_of`."""
+        return start_of(self.holds_from, self.created_at)
 
     @property
     def slot(self) -> Slot:
@@ -74,6 +82,13 @@ class Claim:
         return self.status == ACTIVE
 
 
+def start_of(holds_from: CalendarDate | None, created_at: datetime) -> datetime:
+    """When a claim begins to hold. One that begins on the day of its creation begins with that."""
+    if holds_from is None or first_moment(holds_from) <= created_at < end_moment(holds_from):
+        return created_at
+    return first_moment(holds_from)
+
+
 async def add(tx: Tx, graph: int, rows: Collection[Claim]) -> None:
     """Insert the claims of memories that this transaction stored."""
     await write(tx, SQL.insert_claims, rows, graph=graph)
@@ -83,6 +98,12 @@ async def by_id(tx: Tx, graphs: Sequence[int], claim_id: MemoryId) -> Claim | No
     """A claim in any state."""
     row = await tx.fetchrow(SQL.claim_by_id, id=claim_id, graphs=list(graphs))
     return None if row is None else from_record(Claim, row)
+
+
+async def stated_in(tx: Tx, graphs: Sequence[int], source: MemoryId) -> list[Claim]:
+    """The current claims that quote a text."""
+    rows = await tx.fetch(SQL.stated_in, source=source, graphs=list(graphs))
+    return [from_record(Claim, row) for row in rows]
 
 
 async def in_slots(

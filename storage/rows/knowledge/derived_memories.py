@@ -17,9 +17,20 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.deletion import tombstones
 from storage.rows.knowledge import mentions
+from storage.rows.knowledge.entities import write
+from storage.rows.maintenance import model_jobs
 from storage.rows.privacy import restrictions
 
 SQL = load("derived_memories")
+
+
+class Derivation(msgspec.Struct, frozen=True):
+    """A derived memory and one of its sources."""
+
+    memory_id: MemoryId
+    source_id: MemoryId
+    is_quoted: bool
+    """Whether this source states it; the others lend it words."""
 
 
 class OrphanCandidates(msgspec.Struct, frozen=True):
@@ -54,11 +65,30 @@ async def facts_of(tx: Tx, memory_id: MemoryId) -> list[DerivedFact]:
     return [DerivedFact(**dict(row)) for row in await tx.fetch(SQL.facts_of, id=memory_id)]
 
 
-async def derive(tx: Tx, graph: int, made: Sequence[tuple[MemoryId, MemoryId]]) -> None:
-    """Record derivations, as pairs of the derived memory and its source."""
-    if made:
-        new, sources = zip(*made, strict=True)
-        await tx.execute(SQL.derive, ids=new, sources=sources, graph=graph)
+async def derive(tx: Tx, graph: int, made: Sequence[Derivation]) -> None:
+    """Record derivations."""
+    await write(tx, SQL.derive, made, graph=graph)
+
+
+async def ending_with(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
+    """Those of the `descendants` that are superseded together with `ids`."""
+    return [row["memory_id"] for row in await tx.fetch(SQL.ending_with, ids=list(ids))]
+
+
+async def with_dependents(tx: Tx, claims: Sequence[MemoryId]) -> set[MemoryId]:
+    """Those of the claims that a summary or a link may end with."""
+    return {row["memory_id"] for row in await tx.fetch(SQL.with_dependents, ids=list(claims))}
+
+
+async def borrowed_by_colleagues(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
+    """The memories of other agents that take words from `ids`."""
+    rows = await tx.fetch(SQL.borrowed_by_colleagues, ids=list(ids))
+    return [row["memory_id"] for row in rows]
+
+
+async def blank_operations_of_colleagues(tx: Tx, ids: Sequence[MemoryId]) -> None:
+    """Remove the texts from other agents' operations that take words from `ids`."""
+    await tx.execute(SQL.blank_operations_of_colleagues, ids=list(ids))
 
 
 async def descendants(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
@@ -116,12 +146,16 @@ async def purging(tx: Tx, ids: Sequence[MemoryId]) -> AsyncIterator[GraphPurge]:
 
     Derived memories that the body does not delete are removed from the graph but stay as memories,
     since only the node that hosts their agent can delete them. Rows that are restricted or under a
-    legal hold keep their place in the graph.
+    legal hold keep their place in the graph. The language model reads the other sources of lost
+    claims again.
     """
     if not await lock_graphs(tx, ids):
         yield GraphPurge()
         return
     made, left = await _prepare_deletion(tx, ids)
+    await model_jobs.never_read_again(tx, facts=ids)
+    if made:
+        await model_jobs.read_again(tx, lost=made, gone=ids)
     purge = GraphPurge(made)
     yield purge
     if made:

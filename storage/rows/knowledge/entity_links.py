@@ -17,6 +17,7 @@ from storage.rows.knowledge.entities import from_record, write
 SQL = load("entity_links")
 SOURCE_ENDED = "Its source was superseded"
 SOURCE_DELETED = "Its source was deleted"
+CLAIM_ENDED = "The claim that stated it was superseded"
 
 LinkKey: TypeAlias = tuple[bytes, bytes, str]
 """Source, target and type of a link."""
@@ -117,6 +118,30 @@ async def end_with_sources(
 async def resume_with_sources(tx: Tx, sources: Sequence[bytes], reason: str = SOURCE_ENDED) -> None:
     """Undo the `end_with_sources` that had this reason, for memories that are current again."""
     await tx.execute(SQL.resume_with_sources, sources=list(sources), reason=reason)
+
+
+class LinkOfClaim(msgspec.Struct, frozen=True):
+    """A link between the entity of a claim and `other_name`, which the claim may name."""
+
+    claim_id: MemoryId
+    id: bytes
+    dependency_type: str
+    other_name: str
+    said_at: datetime
+    archived_at: datetime | None
+    archive_reason: str | None
+
+
+async def of_claims(tx: Tx, ids: Sequence[MemoryId]) -> list[LinkOfClaim]:
+    """The links from texts, archived ones included, that may say the same as these claims."""
+    rows = await tx.fetch(SQL.links_of_claims, ids=list(ids))
+    return [from_record(LinkOfClaim, row) for row in rows]
+
+
+async def resume(tx: Tx, ids: Sequence[bytes]) -> None:
+    """Undo `archive`."""
+    if ids:
+        await tx.execute(SQL.resume_links, ids=list(ids))
 
 
 async def archive(tx: Tx, ids: Sequence[bytes], now: datetime, actor: str, reason: str) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 import msgspec
@@ -12,6 +12,7 @@ from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
 from storage.rows.memory.memories import from_row
+from storage.text.calendar_dates import CalendarDate
 
 SQL = load("model_inputs")
 MAX_CLAIMS: Final = 100
@@ -36,15 +37,18 @@ class Sendable(msgspec.Struct, frozen=True):
 
 
 class Statement(msgspec.Struct, frozen=True):
-    """A claim about an entity, or a text that names it; only a claim has the last four fields."""
+    """A claim about an entity, or a text that names it; only a claim has a slot and dates."""
 
     memory: Memory
+    said_at: datetime
     entity_id: bytes
     entity: str
     aspect_id: bytes | None
     kind: str | None
     group_key: str | None
     claim_key: str | None
+    holds_from: CalendarDate | None
+    holds_until: CalendarDate | None
 
 
 class KnownClaim(msgspec.Struct, frozen=True):
@@ -55,6 +59,8 @@ class KnownClaim(msgspec.Struct, frozen=True):
     aspect: str
     group_key: str
     claim_key: str
+    said_at: datetime
+    holds_from: CalendarDate | None
 
 
 class DueGraph(msgspec.Struct, frozen=True):
@@ -73,8 +79,40 @@ async def sendable(tx: Tx, rule: Sendable, ids: Sequence[MemoryId]) -> list[Memo
     return [found[each] for each in dict.fromkeys(ids) if each in found]
 
 
-async def claims(tx: Tx, rule: Sendable, graph: int, entity: bytes | None) -> list[Statement]:
-    """The current claims of an entity, or those since the graph's last summary; newest first."""
+async def turns_around(
+    tx: Tx, rule: Sendable, new: Sequence[Memory], before: int, silence: timedelta
+) -> list[Memory]:
+    """The turns among and `before` the `new` ones of one session, and colleagues' turns among them.
+
+    A colleague's turn is at most `silence` older than the first new one.
+    """
+    first = new[0]
+    positions = [each.position or 0 for each in new]
+    rows = await tx.fetch(
+        SQL.turns_around,
+        sequence=first.sequence,
+        agent_id=first.agent_id,
+        project_id=first.project_id,
+        user_id=first.user_id,
+        scope_label=first.scope_label,
+        first_position=min(positions) - before,
+        last_position=max(positions),
+        since=min(each.created_at for each in new) - silence,
+        until=max(each.created_at for each in new),
+        limit=before * (len(new) + 1),
+        **rule.arguments(),
+    )
+    return [*map(from_row, rows)]
+
+
+async def facts_of_texts(tx: Tx, ids: Sequence[MemoryId]) -> list[tuple[MemoryId, str]]:
+    """Each of these texts with each claim or assertion that quotes it, ended or deleted or not."""
+    rows = await tx.fetch(SQL.facts_of_texts, ids=list(ids))
+    return [(row["source_id"], row["content"]) for row in rows]
+
+
+async def claims(tx: Tx, rule: Sendable, graph: int, entity: bytes) -> list[Statement]:
+    """The current claims of an entity, the newest first."""
     rows = await tx.fetch(
         SQL.claims, graph=graph, entity=entity, limit=MAX_CLAIMS, **rule.arguments()
     )
@@ -110,15 +148,17 @@ async def known_claims(
         limit=KNOWN_CLAIMS,
         **rule.arguments(),
     )
-    return [
-        KnownClaim(from_row(row), row["entity"], row["aspect"], row["group_key"], row["claim_key"])
-        for row in rows
-    ]
+    fields = KnownClaim.__struct_fields__[1:]
+    return [KnownClaim(from_row(row), *(row[name] for name in fields)) for row in rows]
 
 
-async def recent_statements(tx: Tx, rule: Sendable, graph: int, entities: int) -> list[Statement]:
-    """Statements about the entities that changed last and those that share a word with them."""
-    rows = await tx.fetch(SQL.recent_statements, graph=graph, limit=entities, **rule.arguments())
+async def recent_statements(
+    tx: Tx, rule: Sendable, graph: int, limit: int, entity: bytes | None = None
+) -> list[Statement]:
+    """Statements about one entity or the last `limit`, and those that share a word with them."""
+    rows = await tx.fetch(
+        SQL.recent_statements, graph=graph, limit=limit, entity=entity, **rule.arguments()
+    )
     return [*map(_statement, rows)]
 
 
@@ -128,9 +168,18 @@ async def due_graph(tx: Tx, rule: Sendable, before: datetime) -> DueGraph | None
     return None if row is None else DueGraph(**dict(row))
 
 
-async def changed_entities(tx: Tx, graph: int, limit: int) -> list[bytes]:
-    """Entities with several claims and no summary, or an outdated one; most mentioned first."""
-    return [row["id"] for row in await tx.fetch(SQL.changed_entities, graph=graph, limit=limit)]
+async def changed_entities(tx: Tx, rule: Sendable, graph: int, limit: int) -> dict[bytes, str]:
+    """Entities whose claims have changed since their last dream, with a digest of the claims.
+
+    They have several claims that may be sent. The most mentioned come first.
+    """
+    rows = await tx.fetch(SQL.changed_entities, graph=graph, limit=limit, **rule.arguments())
+    return {row["id"]: row["digest"] for row in rows}
+
+
+async def mark_entity_dreamed(tx: Tx, entity: bytes, digest: str) -> None:
+    """Record which claims a dream has read."""
+    await tx.execute(SQL.mark_entity_dreamed, id=entity, digest=digest)
 
 
 async def mark_dreamed(tx: Tx, graph: int, at: datetime) -> None:
@@ -139,8 +188,8 @@ async def mark_dreamed(tx: Tx, graph: int, at: datetime) -> None:
 
 
 def _statement(row: Record) -> Statement:
-    slot = (row[name] for name in ("aspect_id", "claim_kind", "group_key", "claim_key"))
-    return Statement(from_row(row), row["entity_id"], row["entity"], *slot)
+    fields = {name: row[name] for name in Statement.__struct_fields__[1:] if name != "kind"}
+    return Statement(from_row(row), kind=row["claim_kind"], **fields)
 
 
 async def has_users(tx: Tx, rule: Sendable) -> bool:

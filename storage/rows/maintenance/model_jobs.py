@@ -6,12 +6,12 @@ The job of a session is that of its last turn. There is one worker, so jobs are 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Final
 
 import msgspec
 
-from storage.model import MemoryId
+from storage.model import AgentId, MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge.model_inputs import Sendable
@@ -35,6 +35,25 @@ class Job(msgspec.Struct, frozen=True):
     timeouts: int
     start: int
     """Characters of its text that are done."""
+    is_repeat: bool
+    """Whether its text has been read before, and has lost a fact since."""
+    was_cut_off: bool
+    """Whether the last answer about it was too long."""
+
+
+class Patience(msgspec.Struct, frozen=True):
+    """How long the turns of a live conversation wait for more."""
+
+    texts: int
+    characters: int
+    """Either fills a request."""
+    reply_bytes: int
+    """This many bytes of an assistant's turn count as one character."""
+    gaps: int
+    """A pause is so many times the longest recent gap between turns, within these bounds:"""
+    shortest_pause: timedelta
+    longest_pause: timedelta
+    longest_wait: timedelta
 
 
 class FactCounts(msgspec.Struct, frozen=True):
@@ -44,6 +63,14 @@ class FactCounts(msgspec.Struct, frozen=True):
     quoted: int
     """Facts whose quote was kept in place of the model's wording."""
     dropped: int
+
+
+class ToReview(msgspec.Struct, frozen=True):
+    """The pending proposals of one agent and user."""
+
+    agent_id: AgentId
+    user_id: str | None
+    proposals: int
 
 
 async def position(tx: Tx) -> datetime | None:
@@ -68,9 +95,30 @@ async def enqueue_summary(tx: Tx, session: Session, now: datetime) -> None:
     await tx.execute(SQL.enqueue_summary, now=now, **owner)
 
 
-async def next_batch(tx: Tx, limit: int) -> list[Job]:
-    """The next job, then others of its kind for the same agent, user, scope and sequence."""
-    return [Job(**dict(row)) for row in await tx.fetch(SQL.next_batch, limit=limit)]
+async def next_batch(tx: Tx, patience: Patience, now: datetime) -> list[Job]:
+    """The next due job, then others of its kind for the same agent, user, scope and sequence."""
+    rows = await tx.fetch(
+        SQL.next_batch,
+        limit=patience.texts,
+        characters=patience.characters,
+        reply_bytes=patience.reply_bytes,
+        gaps=patience.gaps,
+        shortest_pause=patience.shortest_pause,
+        longest_pause=patience.longest_pause,
+        waiting_since=now - patience.longest_wait,
+        now=now,
+    )
+    return [Job(**dict(row)) for row in rows]
+
+
+async def read_again(tx: Tx, *, lost: Sequence[MemoryId], gone: Sequence[MemoryId]) -> None:
+    """Queue the other sources of the facts that are about to be `lost` with the texts `gone`."""
+    await tx.execute(SQL.read_again, lost=list(lost), gone=list(gone))
+
+
+async def never_read_again(tx: Tx, *, facts: Sequence[MemoryId]) -> None:
+    """Keep `read_again` from bringing back these facts, which are about to be forgotten."""
+    await tx.execute(SQL.never_read_again, facts=list(facts))
 
 
 async def complete(tx: Tx, jobs: Sequence[Job], now: datetime) -> None:
@@ -114,6 +162,13 @@ async def revive_cut_off(tx: Tx, limit: int) -> None:
 async def waiting(tx: Tx) -> int:
     """The number of pending jobs."""
     return int(await tx.fetchval(SQL.waiting))
+
+
+async def to_review(tx: Tx, limit: int) -> tuple[int, list[ToReview]]:
+    """The number of pending proposals on the node, and the `limit` owners that have most."""
+    rows = await tx.fetch(SQL.to_review, limit=limit)
+    owners = [ToReview(row["agent_id"], row["user_id"], row["count"]) for row in rows]
+    return (rows[0]["total"] if rows else 0), owners
 
 
 async def count_facts(tx: Tx, counts: FactCounts) -> None:

@@ -112,3 +112,9 @@ async def siblings(
     """The current shared corrections of the `named` memories, and of what `ids` replace."""
     rows = await tx.fetch(SQL.siblings, ids=list(ids), named=list(named), now=now)
     return [*map(memories.from_row, rows)]
+
+
+async def keep_ended(tx: Tx, ids: Sequence[MemoryId]) -> None:
+    """Let replaced memories stay superseded when their successor is gone."""
+    if ids:
+        await tx.execute(SQL.keep_ended, ids=list(ids))

@@ -4,17 +4,24 @@
 -- name: insert_claims
 -- Insert the claims of memories that this transaction stored.
 INSERT INTO entity_attributes (id, graph_id, aspect_id, kind, group_key, claim_key, confidence, version,
-                               version_root_id, previous_attribute_id, proposal_id)
+                               version_root_id, previous_attribute_id, proposal_id, holds_from, holds_until)
 SELECT r.id, :graph, r.aspect_id, r.kind, r.group_key, r.claim_key, r.confidence, r.version, r.version_root_id,
-       r.previous_attribute_id, r.proposal_id
+       r.previous_attribute_id, r.proposal_id, r.holds_from, r.holds_until
 FROM unnest(:id::bytea[], :aspect_id::bytea[], :kind::text[], :group_key::text[], :claim_key::text[], :confidence::real[],
-            :version::integer[], :version_root_id::bytea[], :previous_attribute_id::bytea[], :proposal_id::bytea[])
+            :version::integer[], :version_root_id::bytea[], :previous_attribute_id::bytea[], :proposal_id::bytea[],
+            :holds_from::text[], :holds_until::text[])
     AS r (id, aspect_id, kind, group_key, claim_key, confidence, version, version_root_id, previous_attribute_id,
-          proposal_id);
+          proposal_id, holds_from, holds_until);
 
 -- name: claim_by_id
 -- A claim in any state.
 SELECT * FROM claims WHERE id = :id AND graph_id = ANY (:graphs::integer[]);
+
+-- name: stated_in
+-- The current claims that quote a text.
+SELECT c.* FROM derived_memories d JOIN claims c ON c.id = d.memory_id
+WHERE d.source_id = :source::bytea AND d.is_quoted AND c.status = 'active' AND c.graph_id = ANY (:graphs::integer[])
+ORDER BY c.id;
 
 -- name: values_of
 -- The active claims and the newest claim of each slot with these aspects and keys, newest first.

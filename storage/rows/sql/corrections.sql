@@ -1,6 +1,6 @@
 -- A successor's `corrects` names the memories that it replaces. One of those is `replaced` on its home
 -- if the successor is of the same agent, and `corrected` otherwise. Any other `superseded_by` is final
--- here, as for an abandoned turn or an earlier value of a claim.
+-- here, as for an abandoned turn or a value of a claim that an operation without a source text has replaced.
 -- A name may be a former id of a memory that has moved. Only its home knows that id, so the memory is `replaced` there.
 
 -- name: involved
@@ -12,18 +12,19 @@ WHERE (superseded_by IS NOT NULL AND (corrected OR replaced)) OR corrects IS NOT
 -- For each memory that has or had one of these ids, the present mark and the oldest successor in force. A colleague's
 -- counts only while it is shared, and on the memory's home only if the author can read it or has retired. Of two memories
 -- that name each other, the newer version wins; where marks change versions, the newer memory does.
+-- A claim that announces a change comes into force on its date, unless it is called off first. Another plan ends at once.
 SELECT o.id, o.agent_id, EXISTS (SELECT FROM live_rows l WHERE l.id = o.id OFFSET 0) AS is_live, n.expires_at,
        o.superseded_by, o.superseded_at, o.replaced,
-       n.id AS successor, CASE WHEN n.id IS NOT NULL THEN greatest(n.created_at, o.created_at) END AS since,
+       n.id AS successor, CASE WHEN n.id IS NOT NULL THEN greatest(n.created_at, o.created_at, n.starts_at) END AS since,
        coalesce(n.agent_id = o.agent_id OR o.id::bytea <> ALL (n.corrects), false) AS is_own
 FROM memories o LEFT JOIN LATERAL (
-    SELECT c.id, c.agent_id, c.created_at, c.expires_at, c.corrects
+    SELECT c.id, c.agent_id, c.created_at, c.expires_at, c.corrects, plan.starts_at
     FROM (SELECT s.id, s.created_at, s.first_hlc, s.former_ids FROM (
               SELECT id, created_at, first_hlc, former_ids FROM memories
               WHERE corrects && array_prepend(o.id::bytea, o.former_ids) AND corrects IS NOT NULL AND id <> o.id OFFSET 0) s
           ORDER BY s.created_at, s.first_hlc, s.id OFFSET 0) s
     CROSS JOIN LATERAL (
-        SELECT c.id, c.agent_id, c.created_at, c.expires_at, c.corrects FROM live_rows c
+        SELECT c.id, c.agent_id, c.created_at, c.expires_at, c.corrects, c.superseded_at FROM live_rows c
         WHERE c.id = s.id AND c.user_id IS NOT DISTINCT FROM o.user_id
           AND o.kind = 'cell' AND o.source_type IS DISTINCT FROM 'store-item'
           AND NOT (coalesce(o.corrects && array_prepend(c.id::bytea, s.former_ids), false) AND
@@ -40,6 +41,12 @@ FROM memories o LEFT JOIN LATERAL (
               END
         OFFSET 0
     ) c
+    LEFT JOIN LATERAL (
+        SELECT first_moment(a.holds_from) AS starts_at FROM entity_attributes a
+        WHERE a.id = c.id AND first_moment(a.holds_from) > c.created_at
+          AND NOT EXISTS (SELECT FROM entity_attributes b WHERE b.id = o.id AND first_moment(b.holds_from) > c.created_at)
+    ) plan ON true
+    WHERE plan.starts_at IS NULL OR plan.starts_at <= least(:now, c.superseded_at)
     ORDER BY s.created_at, s.first_hlc, s.id LIMIT 1
 ) n ON true
 WHERE o.id = ANY (:ids::bytea[] || ARRAY(
@@ -64,6 +71,10 @@ ORDER BY o.superseded_at, o.first_hlc;
 -- name: set_names
 -- Change what a memory names; its version stays.
 UPDATE memories SET corrects = :names WHERE id = :id;
+
+-- name: keep_ended
+-- Make the marks of these memories final.
+UPDATE memories SET replaced = false WHERE id = ANY (:ids::bytea[]) AND replaced;
 
 -- name: own_successors
 -- The memories of an agent that name one, deleted ones included.

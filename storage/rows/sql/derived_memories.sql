@@ -2,9 +2,44 @@
 -- assertions, which are memories too, and links between entities.
 
 -- name: derive
--- Record the source of each derived memory.
-INSERT INTO derived_memories (memory_id, source_id, graph_id)
-SELECT r.memory_id, r.source_id, :graph FROM unnest(:ids::bytea[], :sources::bytea[]) AS r (memory_id, source_id);
+-- Record the sources of each derived memory.
+INSERT INTO derived_memories (memory_id, source_id, is_quoted, graph_id)
+SELECT r.memory_id, r.source_id, r.is_quoted, :graph
+FROM unnest(:memory_id::bytea[], :source_id::bytea[], :is_quoted::boolean[]) AS r (memory_id, source_id, is_quoted);
+
+-- name: ending_with
+-- The memories that stop being true with the given ones. A claim takes only summaries with it, since another fact that
+-- has borrowed a name from it is still true.
+WITH RECURSIVE found AS (
+    SELECT d.memory_id FROM derived_memories d JOIN memories m ON m.id = d.memory_id
+    WHERE d.source_id = ANY (:ids::bytea[])
+      AND (m.type = 'summary' OR NOT EXISTS (SELECT FROM entity_attributes a WHERE a.id = d.source_id))
+    UNION
+    SELECT d.memory_id FROM derived_memories d JOIN found f ON d.source_id = f.memory_id
+)
+SELECT memory_id FROM found ORDER BY memory_id;
+
+-- name: with_dependents
+-- Those of the claims that a summary or a link may end with: they have a source, or are one.
+SELECT memory_id FROM derived_memories WHERE memory_id = ANY (:ids::bytea[])
+UNION
+SELECT source_id FROM derived_memories WHERE source_id = ANY (:ids::bytea[]);
+
+-- name: borrowed_by_colleagues
+-- What other agents have derived from the given memories, unless it is being erased too.
+SELECT DISTINCT d.memory_id FROM derived_memories d
+JOIN memories s ON s.id = d.source_id JOIN graphs g ON g.graph_id = d.graph_id AND g.agent_id <> s.agent_id
+WHERE d.source_id = ANY (:ids::bytea[]) AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id);
+
+-- name: blank_operations_of_colleagues
+-- Remove the texts from other agents' operations that take words from the given memories, as a forget does.
+UPDATE ontology_proposals p
+SET payload = '{}', rationale = '', evidence = '[]', memory_ids = ARRAY(SELECT unnest(p.memory_ids) EXCEPT SELECT unnest(:ids::bytea[])),
+    status = CASE p.status WHEN 'pending' THEN 'rejected' ELSE p.status END,
+    result = CASE p.status WHEN 'applied' THEN p.result ELSE '{"reason":"its text was forgotten"}' END
+FROM graphs g
+WHERE p.memory_ids && (SELECT :ids::bytea[]) AND g.graph_id = p.graph_id AND EXISTS (
+    SELECT FROM memories s WHERE s.id = ANY (p.memory_ids) AND s.id = ANY (:ids::bytea[]) AND s.agent_id <> g.agent_id);
 
 -- name: derived_from
 -- The memories derived from the given ones, directly or transitively.
@@ -62,9 +97,11 @@ WHERE l.memory_id = :id::bytea AND l.archived_at IS NULL;
 SELECT set_config('mnemesh.purging', 'on', true);
 
 -- name: lock_graphs_of_memories
--- Lock the graphs of the agents and users of the given memories until the commit, in order.
+-- Lock the graphs of the agents and users of the given memories, and of what was derived from them, until the commit.
 SELECT graph_id FROM graphs
-WHERE (agent_id, user_key(user_id)) IN (SELECT agent_id, user_key(user_id) FROM memories WHERE id = ANY (:ids::bytea[]))
+WHERE (agent_id, user_key(user_id)) IN (
+    SELECT agent_id, user_key(user_id) FROM memories WHERE id = ANY (
+        :ids::bytea[] || ARRAY(SELECT memory_id::bytea FROM derived_memories WHERE source_id = ANY (:ids::bytea[]))))
 ORDER BY graph_id FOR UPDATE;
 
 -- name: traces

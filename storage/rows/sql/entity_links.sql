@@ -67,6 +67,21 @@ WHERE memory_id = ANY (:sources::bytea[]) AND archived_at IS NULL;
 UPDATE entity_dependencies SET archived_at = NULL, archived_by = NULL, archive_reason = NULL
 WHERE memory_id = ANY (:sources::bytea[]) AND archive_reason = :reason;
 
+-- name: links_of_claims
+-- The links from texts that may say the same as one of the claims: they join its entity to one that it names.
+SELECT a.id::bytea AS claim_id, l.id::bytea, l.dependency_type, other.name AS other_name, l.archived_at, l.archive_reason,
+       s.created_at AS said_at
+FROM entity_attributes a JOIN memories m ON m.id = a.id JOIN entity_aspects p ON p.id = a.aspect_id
+JOIN entity_dependencies l ON l.source_entity_id = p.entity_id OR l.target_entity_id = p.entity_id
+JOIN entities other ON other.id = CASE l.source_entity_id WHEN p.entity_id THEN l.target_entity_id ELSE l.source_entity_id END
+JOIN live_rows s ON s.id = l.memory_id
+WHERE a.id = ANY (:ids::bytea[]) AND position(split_part(other.canonical_name, ' ', 1) IN m.normalized_content) > 0
+ORDER BY l.id;
+
+-- name: resume_links
+-- Make archived links active again.
+UPDATE entity_dependencies SET archived_at = NULL, archived_by = NULL, archive_reason = NULL WHERE id = ANY (:ids::bytea[]);
+
 -- name: archive_links
 -- Archive links by id.
 UPDATE entity_dependencies SET archived_at = :now, archived_by = :actor, archive_reason = :reason, updated_at = :now

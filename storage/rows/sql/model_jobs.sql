@@ -1,6 +1,7 @@
 -- The language model's jobs. A payload has the history row that caused the job (`event`), the
 -- characters that are done (`start`), the number of `timeouts`, and the limit of output tokens
--- that the last answer has used up (`cut_off_at`).
+-- that the last answer has used up (`cut_off_at`). `is_repeat` marks a text that is
+-- read again, and `has_forgotten_fact` one that must not be.
 
 -- name: enqueue
 -- Add a job for each text that was stored since a time; an edit starts its job again.
@@ -27,19 +28,70 @@ ORDER BY position DESC LIMIT 1
 ON CONFLICT DO NOTHING;
 
 -- name: next_batch
--- The oldest job that did not time out, and those among the next thousand that can share its request.
+-- The oldest job that is due and did not time out, and those among the next thousand that can share its request.
+-- A user's texts are read in their order, since a later one may end what an earlier one says. The turns of a live
+-- conversation wait until they fill a request, their session ends, or it pauses for longer than it usually does.
 WITH waiting AS MATERIALIZED (
-    SELECT j.*, m.user_id, m.scope_label, m.sequence, row_number() OVER (ORDER BY failed_at NULLS FIRST, j.id) AS place
+    SELECT j.*, m.user_id, m.scope_label, m.sequence, row_number() OVER (ORDER BY failed_at NULLS FIRST, j.id) AS place,
+           CASE WHEN m.who = 'assistant' THEN octet_length(m.content) / :reply_bytes::integer ELSE length(m.content) END AS size,
+           j.kind = 'extract' AND m.source_type IS NOT DISTINCT FROM 'turn' AND j.attempts = 0
+               AND NOT j.payload ?| '{start,timeouts,is_repeat}' AND j.created_at > :waiting_since AS may_wait
     FROM (SELECT * FROM memory_jobs WHERE status = 'pending' AND kind IN ('extract', 'summarise')
           ORDER BY failed_at NULLS FIRST, id LIMIT 1000) j
     LEFT JOIN memories m ON m.id = j.memory_id
+), batches AS (
+    SELECT kind, agent_id, project_id, user_id, scope_label, sequence, min(place) AS place,
+           bool_and(may_wait) AND count(*) < :limit AND sum(size) < :characters::integer AS may_wait,
+           row_number() OVER of_user AS place_of_user, lead(min(place)) OVER of_user AS next_of_user
+    FROM waiting GROUP BY kind, agent_id, project_id, user_id, scope_label, sequence
+    WINDOW of_user AS (PARTITION BY agent_id, user_id ORDER BY min(place))
+), due AS (
+    SELECT * FROM (SELECT * FROM batches WHERE user_id IS NULL OR place_of_user = 1 ORDER BY place OFFSET 0) b
+    WHERE NOT b.may_wait
+       OR EXISTS (SELECT FROM sessions s
+                  WHERE s.agent_id = b.agent_id AND coalesce(s.user_id, '') = coalesce(b.user_id, '') AND s.key = b.sequence
+                    AND s.project_id IS NOT DISTINCT FROM b.project_id AND s.ended_at IS NOT NULL)
+       OR (SELECT max(created_at) + least(:longest_pause::interval, greatest(
+                      :shortest_pause::interval, :gaps::integer * max(gap) FILTER (WHERE gap <= :longest_pause::interval)))
+           FROM (SELECT created_at, created_at - lag(created_at) OVER (ORDER BY position) AS gap FROM (
+                     SELECT t.created_at, t.position FROM memories t
+                     WHERE t.sequence = b.sequence AND user_key(t.user_id) = user_key(b.user_id) AND t.position IS NOT NULL
+                       AND t.agent_id = b.agent_id
+                     ORDER BY t.position DESC LIMIT :limit) last) timed) <= :now
+    LIMIT 1
 )
 SELECT w.id, w.kind, w.memory_id::bytea, w.attempts, coalesce((w.payload->>'timeouts')::integer, 0) AS timeouts,
-       coalesce((w.payload->>'start')::integer, 0) AS start
-FROM waiting w JOIN waiting f ON f.place = 1
-WHERE (w.kind, w.agent_id, w.project_id, w.user_id, w.scope_label, w.sequence)
-      IS NOT DISTINCT FROM (f.kind, f.agent_id, f.project_id, f.user_id, f.scope_label, f.sequence)
+       coalesce((w.payload->>'start')::integer, 0) AS start, w.payload ? 'is_repeat' AS is_repeat,
+       w.payload->>'cut_off_at' IS NOT NULL AS was_cut_off
+FROM waiting w JOIN due f ON (w.kind, w.agent_id, w.project_id, w.user_id, w.scope_label, w.sequence)
+                             IS NOT DISTINCT FROM (f.kind, f.agent_id, f.project_id, f.user_id, f.scope_label, f.sequence)
+WHERE f.user_id IS NULL OR f.sequence IS NOT NULL OR f.next_of_user IS NULL OR w.place < f.next_of_user
 ORDER BY w.place LIMIT :limit;
+
+-- name: read_again
+-- Queue the surviving texts of current facts that are lost with another of their sources.
+INSERT INTO memory_jobs AS j (memory_id, agent_id, project_id, kind, payload, created_at)
+SELECT DISTINCT s.id, s.agent_id, s.project_id, 'extract', '{"is_repeat": true}'::jsonb, s.updated_at
+FROM derived_memories d
+JOIN live_rows fact ON fact.id = d.memory_id AND fact.superseded_by IS NULL AND fact.type <> 'summary'
+JOIN live_rows s ON s.id = d.source_id AND s.agent_id = fact.agent_id AND s.source_type IS DISTINCT FROM 'ontology'
+WHERE d.memory_id = ANY (:lost::bytea[]) AND d.source_id <> ALL (:gone::bytea[])
+ON CONFLICT (memory_id, kind) DO UPDATE
+SET status = 'pending', payload = j.payload - 'start' - 'timeouts' || excluded.payload, attempts = 0, completed_at = NULL,
+    failed_at = NULL
+WHERE NOT j.payload ? 'has_forgotten_fact';
+
+-- name: never_read_again
+-- Mark the texts of facts that are forgotten by themselves, if `read_again` could ever choose them. Without a time of
+-- completion, retention keeps the mark.
+INSERT INTO memory_jobs AS j (memory_id, agent_id, project_id, kind, status, payload, created_at)
+SELECT DISTINCT s.id, s.agent_id, s.project_id, 'extract', 'completed', '{"has_forgotten_fact": true}'::jsonb, s.updated_at
+FROM derived_memories d JOIN live_rows s ON s.id = d.source_id AND s.source_type IS DISTINCT FROM 'ontology'
+WHERE d.memory_id = ANY (:facts::bytea[]) AND d.is_quoted AND d.source_id <> ALL (:facts::bytea[])
+  AND EXISTS (SELECT FROM memories m WHERE m.id = d.memory_id AND m.type <> 'summary' AND m.deleted_cause IS DISTINCT FROM 'source')
+  AND EXISTS (SELECT FROM derived_memories own JOIN derived_memories other ON other.memory_id = own.memory_id
+              WHERE own.source_id = s.id AND other.source_id <> s.id)
+ON CONFLICT (memory_id, kind) DO UPDATE SET payload = j.payload || excluded.payload, completed_at = NULL;
 
 -- name: complete
 -- Complete jobs.
@@ -70,6 +122,13 @@ WHERE status = 'dead' AND (payload->>'cut_off_at')::integer < :limit;
 -- name: waiting
 -- The number of pending jobs.
 SELECT count(*) FROM memory_jobs WHERE status = 'pending' AND kind IN ('extract', 'summarise');
+
+-- name: to_review
+-- The numbers of pending proposals by agent and user, the largest first.
+SELECT g.agent_id::bytea, g.user_id, count(*) AS count, sum(count(*)) OVER ()::bigint AS total
+FROM graphs g JOIN ontology_proposals p ON p.graph_id = g.graph_id AND p.status = 'pending'
+WHERE NOT is_restricted(p.memory_ids)
+GROUP BY g.agent_id, g.user_id ORDER BY count(*) DESC, min(g.graph_id) LIMIT :limit;
 
 -- name: add_to_count
 -- Add to a number that `node_state` keeps as decimal text.

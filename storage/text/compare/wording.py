@@ -8,16 +8,27 @@ from difflib import get_close_matches
 from typing import Final
 
 from storage.text.languages import LANGUAGES, has_phrase, word_set, words_of
-from storage.text.lexicon import EVENTS, FILLERS, LIKING, NEUTRAL, THIRD_PERSONS
+from storage.text.lexicon import (
+    ANY_NEGATIONS,
+    ENDINGS,
+    EVENTS,
+    FILLERS,
+    LIKING,
+    NEUTRAL,
+    THIRD_PERSONS,
+)
 from storage.text.terms import ENGLISH, has_unspaced, main_stems, stem
 
 MAX_STEMS: Final = 2_000
 PREFIX: Final = 5
 """Letters by which related words, such as "allergic" and "allergisch", are compared."""
 SIMILAR_PREFIX: Final = 0.8
-_FRAME: Final = word_set(
-    "live work own name allergic allergy daily day dose mg ml nutzer benutzer wohnt utilisateur "
-    "habite usuario usuário utente vive gebruiker woont пользователь живёт 用户 ユー ーザ ザー"
+USER_WORDS: Final = word_set(
+    "user nutzer nutzerin benutzer benutzerin utilisateur utilisatrice usuario usuaria usuário "
+    "utente gebruiker пользователь 用户 ユー ーザ ザー"
+)
+_FRAME: Final = USER_WORDS | word_set(
+    "live work own name allergic allergy daily day dose mg ml wohnt habite vive woont живёт"
 )
 """Words with which models turn any value into a sentence."""
 WITHOUT_TOPIC: Final = frozenset(
@@ -44,6 +55,12 @@ def topics_of(text: str) -> set[str]:
 def numbers_in(text: str) -> set[str]:
     """The runs of digits in a text, without leading zeros."""
     return {each.lstrip("0") for each in _NUMBER.findall(text)}
+
+
+def content_words(text: str) -> set[str]:
+    """The topics and numbers of a text, and "not" if it has a negation."""
+    negation = {"not"} if ANY_NEGATIONS.intersection(words_of(text)) else set()
+    return topics_of(text) | numbers_in(text) | negation
 
 
 def capitalised_words(text: str) -> set[str]:
@@ -75,3 +92,19 @@ def reports_change(text: str) -> bool:
     """Whether a text has a word such as "moved" or "no longer"."""
     words = [each for each in words_of(text) if each not in EVENTS]
     return has_phrase(_CHANGES, words)
+
+
+def reports_ending(text: str) -> bool:
+    """Whether a text has a word such as "stopped" or "cancelled"."""
+    return has_phrase(ENDINGS, words_of(text))
+
+
+def may_end_something(text: str) -> bool:
+    """Whether a name in a text may be that of what is over, as in "left Helio" or "not Helio"."""
+    return reports_ending(text) or not ANY_NEGATIONS.isdisjoint(words_of(text))
+
+
+def say_the_same(one: str, other: str) -> bool:
+    """Whether two statements differ only in their function words, and neither negates the other."""
+    is_alike = {*main_stems(one, MAX_STEMS)} == {*main_stems(other, MAX_STEMS)}
+    return is_alike and content_words(one) == content_words(other)

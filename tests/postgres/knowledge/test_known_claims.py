@@ -21,9 +21,9 @@ OTHER_DRUG = fact("I take 40 mg of statin", "medication", "The user takes 40 mg 
 
 
 def known(chat: ChatServer) -> list[str]:
-    """The known claims in the last request, without their labels."""
+    """The known claims in the last request, without their labels and days."""
     lines = chat.prompts[-1].split("\n")
-    return [each.partition(" ")[2] for each in lines if each.startswith("[K")]
+    return [each.partition(" ")[2].rpartition(" | ")[0] for each in lines if each.startswith("[K")]
 
 
 @pytest.mark.parametrize(
@@ -40,7 +40,7 @@ async def test_a_new_dose_ends_only_the_old_one(
     await tell(edge, chat, [ten["quote"], "Noted.", twenty["quote"]], ten, twenty)
     assert known(chat)[0] == f"The user | personal | medication | {DOSE['value']}"
     assert await current_claims(edge) == [twenty["value"], OTHER_DRUG["value"]]
-    await tell(edge, chat, "Good morning")
+    await tell(edge, chat, "Plan my week")
     assert len(known(chat)) == 2
 
 
@@ -125,7 +125,7 @@ async def test_a_claim_that_is_restricted_just_before_the_request_is_not_sent(
         return await ask(*arguments)
 
     monkeypatch.setattr(model, "ask", restrict_and_ask)
-    await tell(edge, chat, "Good morning")
+    await tell(edge, chat, "Plan my week")
     assert (len(chat.requests), known(chat)) == (2, [])
 
 

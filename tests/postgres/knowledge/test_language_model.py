@@ -27,6 +27,7 @@ __all__ = ["chat", "edge", "served"]
 
 pytestmark = pytest.mark.slow
 
+TODAY: Final = "2026-08-01 Saturday"
 REPORTS: Final = "She reports to Jon Beck, and I doubt that he will stay."
 MANAGER: Final = EMPLOYER | {
     "quote": "She reports to Jon Beck",
@@ -61,19 +62,20 @@ async def test_only_facts_that_the_texts_support_are_proposed(edge: Edge, chat: 
     }
     chat.script.append(f"Here you are:\n```json\n{json.dumps(answer)}\n```")
     await tick(edge)
-    assert chat.prompts == [f"[1] 2026-08-01: {WORKS}\n[2] 2026-08-01 Ada: {REPORTS}"]
+    assert chat.prompts == [f"[1] {TODAY}: {WORKS}\n[2] {TODAY} Ada: {REPORTS}"]
     made = await proposals(edge)
     assert [(each["operation"], each["sourceId"]) for each in made] == [
         ("create_entity", first),
         ("create_entity", second),
+        ("create_link", first),
         ("set_claim_value", first),
         ("add_claim_value", second),
-        ("create_link", first),
         ("create_assertion", second),
     ]
-    assert made[2]["evidence"] == [{"quote": WORKS[:-1]}]
-    assert made[2]["payload"]["created_at"].startswith("2024-03-01")
-    assert "created_at" not in made[3]["payload"]
+    assert made[3]["evidence"] == [{"quote": WORKS[:-1]}]
+    assert made[3]["payload"]["created_at"].startswith("2024-03-01")
+    assert made[4]["payload"]["created_at"].startswith("2026-08-01")
+    assert "holds_from" not in made[4]["payload"]
     assert (await read(edge, "stats"))["entityCount"] == 0
 
     for each in made:
@@ -82,7 +84,7 @@ async def test_only_facts_that_the_texts_support_are_proposed(edge: Edge, chat: 
     await post(edge, "memory/forget", id=first)  # the second claim took its name from this text
     assert await texts(edge, "semantic") == []
     await tick(edge)
-    assert len(chat.requests) == 1
+    assert chat.prompts[1:] == [f"[1] {TODAY} Ada: {REPORTS}"]
 
 
 async def test_what_must_not_leave_the_node_is_never_sent(edge: Edge, chat: ChatServer) -> None:
@@ -213,7 +215,7 @@ async def test_after_three_bad_answers_the_rules_read_the_text(
 async def test_a_long_text_is_read_in_passages_within_the_daily_budget(
     edge: Edge, chat: ChatServer
 ) -> None:
-    await turn_on(edge, chat, max_output_tokens=64, daily_tokens=3_000)
+    await turn_on(edge, chat, max_output_tokens=64, daily_tokens=3_500)
     sentences = [f"Sentence number {number} is here." for number in range(500)]
     await store(edge, " ".join(sentences))
     await tick(edge)
@@ -310,29 +312,28 @@ async def test_a_dreaming_pass_summarises_and_proposes_corrections(
     secret = {"claims": [slot | {"claim": "health", "value": "hidden illness"}], "apply": True}
     await store(edge, "hidden illness", visibility="private", facts=secret)
     await store(edge, "Mira called.", facts={"entities": [{"name": "Mira"}], "apply": True})
-    chat.script += [
-        {"sentences": [{"quote": "bought in Bergen", "sentence": "Mira has bought in Bergen."}]},
+    chat.script.append(
         lambda: {
+            "sentences": [{"quote": "bought in Bergen", "sentence": "Mira has bought in Bergen."}],
             "supersessions": [
                 {"old": number("Oslo"), "new": number("Bergen")},
                 {"old": number("Bergen"), "new": number("Oslo")},
                 {"old": 77, "new": 1},
             ],
             "merges": [{"keep": "Mira Holt", "merge": "Mira"}, {"keep": "Mira", "merge": "Eve"}],
-        },
-        {"sentences": [{"quote": "rents in Oslo", "sentence": "Mira left Oslo for Bergen."}]},
-    ]
+        }
+    )
 
     def number(word: str) -> int:
         return next(at for at, line in enumerate(chat.prompts[-1].split("\n"), 1) if word in line)
 
     await turn_on(edge, chat, dream_interval="1h", apply=True)
     await tick(edge, 7_200)
-    assert len(chat.requests) == 3
+    assert len(chat.requests) == 1
     assert "hidden" not in str(chat.prompts)
     drawn = await read(edge, "constellation")
     assert [(each["kind"], each["content"]) for each in drawn["summaries"]] == [
-        ("dreaming", "Mira left Oslo for Bergen."),
+        ("dreaming", "Mira has bought in Bergen."),
         ("entity", "Mira has bought in Bergen."),
     ]
     found = await post(edge, "knowledge/expand", entity="Mira Holt")
@@ -347,7 +348,7 @@ async def test_a_dreaming_pass_summarises_and_proposes_corrections(
     await post(edge, "memory/modify", id=made["items"][0]["result"]["memoryId"], content="sold")
     assert (await read(edge, "constellation"))["summaries"] == []
     await post(edge, "ontology/consolidate", use_model=True)
-    assert len(chat.requests) == 3  # one sendable claim is nothing to compare
+    assert len(chat.requests) == 1  # one sendable claim is nothing to compare
 
 
 async def test_the_command_asks_the_model(served: Edge, chat: ChatServer) -> None:

@@ -80,7 +80,7 @@ async def test_the_quote_is_kept_in_place_of_unsupported_wording(
         ("Plan my week", fact("I live in Linz", "city", "The user lives in Linz.")),
         ("I use Chrome a lot", fact("rome", "city", "The user lives in Rome.")),
         ("Plan the week", fact("the", "city", "The user lives in Linz.")),
-        ("ok, thanks!", fact("ok, thanks", "city", "The user lives in Linz.")),
+        ("ok, thanks! Plan my week.", fact("ok, thanks", "city", "The user lives in Linz.")),
         ("Will it rain?", fact("Will it rain", "city", "The user lives in Linz.")),
         ("Plan my trip", fact("Plan my trip", "age", "The user is 54.")),
         ("Plan my trip", fact("Plan my trip", "plan", "Olga plans a trip.", entity="Olga")),

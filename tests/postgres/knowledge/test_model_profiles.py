@@ -126,8 +126,8 @@ async def test_a_short_answer_is_sent_with_its_question(edge: Edge, chat: ChatSe
     await tick(edge)
     await append(edge, "s", "Yes, prawns.", "Noted.", user_id="ann")
     chat.script.append({"claims": [claim("Yes, prawns.", "health", "allergy", "prawn allergies")]})
-    await tick(edge)
-    assert re.search(r"assistant: Any allergies\?\n.*Yes, prawns", chat.prompts[-1])
+    await tick(edge, 900)
+    assert re.search(r"assistant: Gladly. Any allergies\?\n.*Yes, prawns", chat.prompts[-1])
     assert "prawn allergies" in (await edge.get("/api/profile", params={"user_id": "ann"})).text
 
 

@@ -210,7 +210,8 @@ async def test_a_summary_needs_all_its_sources_back_unchanged(
     world = source.world
     other = await world.store(source.agent, "a second note")
     graph = await world.value("SELECT graph_id FROM graphs")
-    await world.db.transact(derived_memories.derive, graph, [(source.derived["summary"], other.id)])
+    derivation = derived_memories.Derivation(source.derived["summary"], other.id, is_quoted=False)
+    await world.db.transact(derived_memories.derive, graph, [derivation])
     await deleted(source)
     if is_edited:
         await modify(world.context, source.agent, other.id, Changes(content="something else"))

@@ -142,15 +142,16 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
         return [x for x in self.endings if x.touches(self.content) or not x.touches(whole)]
 
     def _outdated_mark(self) -> str:
-        """Such as "[outdated since 2026-06-20: city, rent; since 2026-11: pet] "."""
-        facts_by_date: dict[str, list[str]] = {}
+        """Such as "[outdated since 2026-06-20: city, rent; over since 2026-09-15: trip] "."""
+        facts: dict[str, list[str]] = {}
         for each in sorted(self.shown_endings, key=attrgetter("since", "fact")):
-            facts_by_date.setdefault(each.since, []).append(each.fact)
+            state = "outdated" if each.successor else "over"  # a trip that is over did take place
+            facts.setdefault(f"{state} since {each.since}", []).append(each.fact)
         parts = [
-            f"since {since}: {', '.join(dict.fromkeys(facts))}".removesuffix(": ")
-            for since, facts in facts_by_date.items()
+            f"{ending}: {', '.join(dict.fromkeys(named))}".removesuffix(": ")
+            for ending, named in facts.items()
         ]
-        return f"[outdated {'; '.join(parts)}] " if parts else ""
+        return f"[{'; '.join(parts)}] " if parts else ""
 
 
 def _without_tags(text: str) -> str:

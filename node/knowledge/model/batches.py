@@ -46,7 +46,7 @@ def batch_of(jobs: Sequence[Job], rows: Mapping[MemoryId, Memory]) -> list[tuple
 
 
 def room_beside(job: Job, most: int) -> int:
-    """Characters for other texts. The last attempt has none, in case the server refuses one."""
+    """The room for other texts. The last attempt has none, in case the server refuses one."""
     return most >> _failures(job) if _failures(job) < ATTEMPTS - 1 else 0
 
 

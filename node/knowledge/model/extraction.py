@@ -12,7 +12,7 @@ from node.knowledge.assertion_changes import Predicate
 from node.knowledge.model.answer_facts import supported_facts
 from node.knowledge.model.conversation import MAX_CONTEXT_CHARACTERS, is_small_talk, with_context
 from node.knowledge.model.gateway import LanguageModel
-from node.knowledge.model.known_claims import MAX_KNOWN_CHARACTERS, dated_line, known_claims
+from node.knowledge.model.known_claims import MAX_KNOWN_BYTES, dated_line, known_claims
 from node.knowledge.model.passages import Passage, in_batches
 from node.knowledge.model.prompt import Task
 from node.knowledge.sourced_facts import SourcedFact
@@ -79,12 +79,12 @@ def extraction_task(settings: LanguageModelSection) -> Task:
 async def extract_passages(
     model: LanguageModel,
     new: Sequence[Passage],
-    known_room: int = MAX_KNOWN_CHARACTERS,
+    known_room: int = MAX_KNOWN_BYTES,
     context_room: int = MAX_CONTEXT_CHARACTERS,
 ) -> list[SourcedFact]:
     """The supported facts in passages of one agent, user and scope. Raises as `model.ask`.
 
-    The model also sees so many characters of current claims, and of the turns before the passages.
+    The model also sees current claims and the turns before the passages, within these sizes.
     Small talk is not sent.
     """
     passages = await with_context(model, new, context_room)

@@ -6,8 +6,10 @@ They have the agent, project, user, scope and metadata of the texts, and pass th
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import Final
 
 import trio
@@ -24,9 +26,14 @@ from storage.text.calendar_dates import day_of
 from storage.text.compare.wording import topics_of
 from storage.text.entity_names import GENERAL, canonical
 
-MAX_KNOWN_CHARACTERS: Final = 3_000
-"""Of the known claims in one request."""
+MAX_KNOWN_BYTES: Final = 8_000
+"""Of the known claims in one request: some 75. A claim that the model does not see cannot end."""
 MAX_VALUE_CHARACTERS: Final = 200
+_OFTEN_CHANGES: Final = re.compile(
+    r"city|address|residence|household|employer|job|role|manager|boss|partner|spouse|relationship"
+    r"|medication|allerg|diet|(?<![a-z])(?:pet|car)s?(?![a-z])"
+)
+"""Keys of a user's claims that a text ends without sharing a word, as a lease ends the old town."""
 
 
 def shown_key(claim: KnownClaim) -> str:
@@ -48,7 +55,7 @@ def dated_line(claim: KnownClaim) -> str:
 async def known_claims(
     model: LanguageModel, passages: Sequence[Passage], room: int
 ) -> list[KnownClaim]:
-    """The claims that matter most to the passages and fit into `room` characters."""
+    """The claims that matter most to the passages and fit into `room` bytes."""
     context = model.context
     first = next(each.memory for each in passages if each.is_new)
     agent = context.agents.get(first.agent_id)
@@ -73,18 +80,27 @@ async def known_claims(
 
 
 def _most_relevant(candidates: Sequence[KnownClaim], text: str, room: int) -> list[KnownClaim]:
-    """Claims that share rare words with the text come first; the others keep their order."""
+    """Claims that share rare words with the text come first; the others keep their order.
+
+    Up to half of the room is kept for the main facts about the user.
+    """
     wanted = topics_of(text)
     shared = {each.memory.id: wanted & topics_of(shown_line(each)) for each in candidates}
     frequency = Counter(topic for topics in shared.values() for topic in topics)
 
-    def relevance(claim: KnownClaim) -> float:
-        return sum(1 / frequency[topic] for topic in sorted(shared[claim.memory.id]))
+    def relevance(claim: KnownClaim) -> tuple[float, bool]:
+        by_words = sum(1 / frequency[topic] for topic in sorted(shared[claim.memory.id]))
+        return by_words, claim.entity == THE_USER
 
-    chosen = []
-    for claim in sorted(candidates, key=relevance, reverse=True):
-        room -= len(dated_line(claim))
-        if room < 0:
-            break
-        chosen.append(claim)
-    return chosen
+    ranked = sorted(candidates, key=relevance, reverse=True)
+    main = [x for x in ranked if x.entity == THE_USER and _OFTEN_CHANGES.search(x.claim_key)]
+    reserved = {each.memory.id for each in _within(main, room // 2)}
+    ranked_by_need = sorted(ranked, key=lambda each: each.memory.id not in reserved)
+    chosen = {each.memory.id for each in _within(ranked_by_need, room)}
+    return [each for each in ranked if each.memory.id in chosen]
+
+
+def _within(claims: Sequence[KnownClaim], room: int) -> list[KnownClaim]:
+    """The leading claims whose lines fit into so many bytes."""
+    sizes = accumulate(len(dated_line(each).encode()) for each in claims)
+    return [each for each, size in zip(claims, sizes, strict=True) if size <= room]

@@ -39,6 +39,7 @@ _ONE_VALUE: Final = re.compile(
 """Keys that have one value at a time, for a model that does not say."""
 _MANY_VALUES: Final = re.compile(r"allerg|intoleran|medication|condition|hobb|like|child|pet\b")
 """Keys whose values end only one by one, since losing one could do harm."""
+SHORTEST_FORM: Final = 4
 _LABEL: Final = re.compile(r"\b[KC]\d+\b", re.IGNORECASE)
 
 
@@ -98,7 +99,8 @@ class Slots:
     def __init__(self, known: Sequence[KnownClaim]) -> None:
         self._known = {known_label(number): each for number, each in enumerate(known, 1)}
         self._values = {label: _value_of(each) for label, each in self._known.items()}
-        """By label. Once the answer has replaced a value, its label stands for the successor."""
+        self._successors: dict[str, Value] = {}
+        """For the name of a value that this answer has replaced, the value now in its place."""
 
     def meant_by(self, item: Mapping[str, str]) -> list[KnownClaim]:
         """The known claims that an item says it replaces, else those in the item's slot."""
@@ -111,7 +113,7 @@ class Slots:
         entity = item["entity"]
         known = self._in_slot(item)
         slot = _slot_of(known[0]) if known else _new_slot(item)
-        named = self._named(item) or self._with_other_amount(claim, slot)
+        named = self._named(claim, slot) or self._with_other_amount(claim, slot)
         is_set = _has_one_value(item) and not _leaves_the_present(claim, named)
         if is_set and not claim.is_sure:
             named = named or [each for each in self._current() if each.is_in(entity, slot)]
@@ -125,7 +127,8 @@ class Slots:
         new = Value(
             entity, slot, claim.value, claim.value, claim.source, said_at, claim.dates.start
         )
-        self._values |= {label: new for label, each in self._values.items() if each in accepted}
+        self._successors.pop(new.name, None)  # a text can come true again
+        self._successors |= {each.name: new for each in accepted}
         self._values[f"C{claim.number}"] = new
         operation = "set_claim_value" if is_set and claim.is_sure else "add_claim_value"
         doubted = [each for each in named if each not in accepted]
@@ -137,10 +140,24 @@ class Slots:
         )
 
     def _current(self) -> list[Value]:
-        return _distinct(self._values.values())
+        return _distinct(x for x in self._values.values() if x.name not in self._successors)
 
-    def _named(self, item: Mapping[str, str]) -> list[Value]:
-        return _distinct(self._values[label] for label in _labels(item) if label in self._values)
+    def _named(self, claim: NewClaim, slot: Mapping[str, str]) -> list[Value]:
+        """The current values that a claim's labels stand for.
+
+        Two doses in a row may both name the old dose, and then the second ends the first. But a new
+        employer and a last day may both name the old employer, and neither ends the other.
+        """
+        found = []
+        for label in _labels(claim.item):
+            value = self._values.get(label)
+            while value is not None and value.name in self._successors:
+                value = self._successors[value.name]
+                is_earlier_step = value.origin.id != claim.source.id
+                if not (is_earlier_step and value.is_in(claim.item["entity"], slot)):
+                    value = None
+            found += [] if value is None else [value]
+        return _distinct(found)
 
     def _in_slot(self, item: Mapping[str, str]) -> list[KnownClaim]:
         return [
@@ -168,12 +185,12 @@ class Slots:
         if not Labels.of(source).can_replace(old.origin):
             return False
         topics = topics_of(f"{new.value} {source.content}")
-        if _subject_of(old) & topics:
+        if _is_about(old, topics):
             return True
         if _MANY_VALUES.search(old.slot["claim_key"]):
             # An allergy to wasps does not end one to nuts, but "I stopped the pills" ends a drug.
             others = (each for each in self._current() if each.is_in(old.entity, old.slot))
-            return reports_ending(new.sentence) and not any(_subject_of(x) & topics for x in others)
+            return reports_ending(new.sentence) and not any(_is_about(x, topics) for x in others)
         is_same_entity = canonical(old.entity) == canonical(new.item["entity"])
         is_change = reports_change(new.sentence) or reports_ending(new.sentence)
         return is_same_entity or is_change or bool(topics_of(old.entity) & topics)
@@ -191,8 +208,11 @@ def _plain(field: tuple[str, str]) -> tuple[str, str]:
     return field[0], key_form(field[1])
 
 
-def _subject_of(value: Value) -> set[str]:
-    return topics_of(value.text) - topics_of(value.entity)
+def _is_about(value: Value, topics: set[str]) -> bool:
+    """Whether a value has one of the topics, perhaps shortened, as "levo" for "levothyroxine"."""
+    subject = topics_of(value.text) - topics_of(value.entity)
+    short_forms = tuple(each for each in topics if len(each) >= SHORTEST_FORM)
+    return bool(subject & topics) or any(each.startswith(short_forms) for each in subject)
 
 
 def _leaves_the_present(claim: NewClaim, named: Sequence[Value]) -> bool:

@@ -32,7 +32,7 @@ from node.knowledge.model.errors import (
 )
 from node.knowledge.model.extraction import extract_passages, only_lost_facts
 from node.knowledge.model.gateway import ACTOR, LanguageModel, SourceChanged
-from node.knowledge.model.known_claims import MAX_KNOWN_CHARACTERS
+from node.knowledge.model.known_claims import MAX_KNOWN_BYTES
 from node.knowledge.model.passages import Passage
 from node.knowledge.model.summaries import summarise_turns
 from node.knowledge.sourced_facts import THE_USER, SourcedFact, apply_each, by_rules, propose_facts
@@ -215,7 +215,7 @@ class ModelWorker:
     async def _extract(self, agent: AgentProfile, batch: Sequence[tuple[Job, Passage]]) -> None:
         passages = [passage for _, passage in batch if passage.text.strip()]
         head, _ = batch[0]
-        rooms = (room_beside(head, x) for x in (MAX_KNOWN_CHARACTERS, MAX_CONTEXT_CHARACTERS))
+        rooms = (room_beside(head, x) for x in (MAX_KNOWN_BYTES, MAX_CONTEXT_CHARACTERS))
         facts = await extract_passages(self.model, passages, *rooms) if passages else []
         if read_before := {job.memory_id for job, _ in batch if job.is_repeat}:
             facts = await only_lost_facts(self.model, facts, read_before)

@@ -25,7 +25,7 @@ PREFIX: Final = 5
 SIMILAR_PREFIX: Final = 0.8
 USER_WORDS: Final = word_set(
     "user nutzer nutzerin benutzer benutzerin utilisateur utilisatrice usuario usuaria usuário "
-    "utente gebruiker пользователь 用户 ユー ーザ ザー"
+    "utente utilizador utilizadora gebruiker пользователь 用户 ユー ーザ ザー"
 )
 _FRAME: Final = USER_WORDS | word_set(
     "live work own name allergic allergy daily day dose mg ml wohnt habite vive woont живёт"

@@ -132,7 +132,7 @@ async def test_a_fact_with_an_end_runs_out(edge, chat):
     edge.world.pass_time(days=7)
     assert "antibiotics" not in await profile_of(edge)
     lines = (await context_of(edge, "Do I take antibiotics?")).split("\n")
-    marks = [x.startswith("- [outdated since 2026-08-08") for x in lines if "antibiotics" in x]
+    marks = [x.startswith("- [over since 2026-08-08") for x in lines if "antibiotics" in x]
     assert marks == [True, True]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.knowledge.model.known_claims import MAX_KNOWN_CHARACTERS
+from node.knowledge.model.known_claims import MAX_KNOWN_BYTES
 from node.privacy.restriction import restrict
 from tests.support.chat_server import ChatServer, Choice, chat
 from tests.support.knowledge_calls import apply
@@ -154,12 +154,32 @@ async def test_of_many_claims_the_relevant_ones_are_sent_first(
     )
     await tick(edge)
     assert known(chat)[0] == "Harbour | runtime | live.database | Postgres"
-    assert MAX_KNOWN_CHARACTERS / 2 < len("".join(known(chat))) <= MAX_KNOWN_CHARACTERS
+    assert MAX_KNOWN_BYTES / 2 < len("".join(known(chat))) <= MAX_KNOWN_BYTES
     assert "hidden" not in chat.prompts[-1]
     rows = await edge.world.rows(
         "SELECT content FROM claims WHERE group_key = 'live' AND status = 'active'"
     )
     assert [content for (content,) in rows] == ["SQLite"]
+
+
+async def test_the_main_facts_about_the_user_are_sent_whatever_the_text(
+    edge: Edge, chat: ChatServer
+) -> None:
+    await turn_on(edge, chat, profiles=True)
+    await tell(edge, chat, "I live in Graz", fact("I live in Graz", "city", "lives in Graz"))
+    leases = [f"lease {number} is signed" for number in range(200)]
+    await tell(edge, chat, leases[0], *(fact(leases[0], x, "lease is signed") for x in leases))
+    await tell(edge, chat, "We signed a lease for a townhouse")
+    assert len(known(chat)) < len(leases)
+    assert "The user | home | city | lives in Graz" in known(chat)
+
+
+async def test_a_drug_is_recognised_by_its_short_name(edge: Edge, chat: ChatServer) -> None:
+    await turn_on(edge, chat, profiles=True)
+    await tell(edge, chat, DOSE["quote"], DOSE)
+    new = fact("rami goes up to 10", "medication", "The user's rami goes up to 10.", replaces="K1")
+    await tell(edge, chat, new["quote"], new)
+    assert await current_claims(edge) == [new["value"]]
 
 
 async def test_a_claim_that_the_provider_refuses_holds_up_no_later_text(

@@ -178,6 +178,18 @@ async def test_one_text_can_end_several_claims(edge, chat):
     assert len(await current_claims(edge)) == 4
 
 
+async def test_two_claims_that_end_the_same_one_do_not_end_each_other(edge, chat):
+    old = fact("I am allergic to penicillin", "allergy", "The user is allergic to penicillin.")
+    await note(edge, chat, "2026-01-27", old["quote"], old)
+    text = "It is sulfa that I am allergic to. Penicillin is fine."
+    new = [
+        fact("It is sulfa", "allergy", "The user is allergic to sulfa.", replaces="penicillin"),
+        fact("Penicillin is fine", "tolerance", "Penicillin is fine.", replaces="penicillin"),
+    ]
+    await note(edge, chat, "2026-03-26", text, *new)
+    assert await current_claims(edge) == sorted(each["value"] for each in new)
+
+
 async def test_a_claim_can_end_an_earlier_one_of_the_same_answer(edge, chat):
     said = ["I am allergic to hazelnuts.", "Noted.", "Sorry, it is walnuts, not hazelnuts."]
     first = fact(said[0], "allergy", "The user is allergic to hazelnuts.", values="many")

@@ -297,10 +297,11 @@ def _moment(timestamp: str | None) -> datetime | None:
 
 
 def _entry(hit: Hit) -> MemoryEntry:
+    speaker = None if hit.source_type == "ontology" else hit.who  # a claim is not in their words
     return MemoryEntry(
         id=hit.id,
         content=Content(parts=[Part(text=hit.content)]),
-        author=hit.who or hit.agent_name or hit.agent,
+        author=speaker or hit.agent_name or hit.agent,
         timestamp=hit.created_at.isoformat(timespec="seconds"),
         custom_metadata=hit.metadata,
     )

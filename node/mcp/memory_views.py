@@ -197,7 +197,8 @@ def authorship(memory: Mapping[str, Any], reader: str) -> list[str]:
     elif agent != reader:
         facts.append(f"from {agent}")
     if speaker is not None and not (facts and speaker.casefold() == agent.casefold()):
-        facts.append(f"said by {speaker}")
+        is_extracted = memory.get("source_type") == "ontology"
+        facts.append(f"inferred from {speaker}" if is_extracted else f"said by {speaker}")
     return facts
 
 

@@ -156,10 +156,20 @@ def test_the_model_reads_the_waiting_text_and_replaces_a_claim_of_the_release(
     moved = garage.TOWN._replace(text="Now my flat is in Lille.", claim="The user lives in Lille")
     garage.script_claim(chat, moved)
     garage.tell(http, moved)
+    http.post("/api/sessions/end", agent_id=ADVISER, user_id=user, session=moved.text)
     until(lambda: moved.claim in claims_of(http, user))
     assert claims_of(http, user) == {garage.CAR.claim, moved.claim}
     assert len(chat.prompts) == 2  # no text was read a second time
     assert garage.TOWN.claim in chat.prompts[-1]
+
+
+def test_the_source_of_a_claim_that_the_release_replaced_is_outdated(upgraded: Upgraded) -> None:
+    old = garage.OLD_TOWN
+    asked = {"agent_id": ADVISER, "user_id": old.user, "query": "Where is my flat?"}
+    parts = upgraded.http.post("/api/context", **asked)["parts"]
+    marked = {each["content"]: each["outdated"][0]["fact"] for each in parts if "outdated" in each}
+    assert marked[old.text] == old.key
+    assert garage.CAR.text not in marked
 
 
 def test_a_claim_is_forgotten_with_its_source(upgraded: Upgraded) -> None:

@@ -118,7 +118,8 @@ async def read_again(tx: Tx, *, lost: Sequence[MemoryId], gone: Sequence[MemoryI
 
 async def never_read_again(tx: Tx, *, facts: Sequence[MemoryId]) -> None:
     """Keep `read_again` from bringing back these facts, which are about to be forgotten."""
-    await tx.execute(SQL.never_read_again, facts=list(facts))
+    counts = [_FACT_COUNT + name for name in FactCounts.__struct_fields__]
+    await tx.execute(SQL.never_read_again, facts=list(facts), counts=counts)
 
 
 async def complete(tx: Tx, jobs: Sequence[Job], now: datetime) -> None:

@@ -82,15 +82,14 @@ SET status = 'pending', payload = j.payload - 'start' - 'timeouts' || excluded.p
 WHERE NOT j.payload ? 'has_forgotten_fact';
 
 -- name: never_read_again
--- Mark the texts of facts that are forgotten by themselves, if `read_again` could ever choose them. Without a time of
--- completion, retention keeps the mark.
+-- Mark the texts of facts that are forgotten by themselves, on a node whose model has found any. Without a time
+-- of completion, retention keeps the mark.
 INSERT INTO memory_jobs AS j (memory_id, agent_id, project_id, kind, status, payload, created_at)
 SELECT DISTINCT s.id, s.agent_id, s.project_id, 'extract', 'completed', '{"has_forgotten_fact": true}'::jsonb, s.updated_at
 FROM derived_memories d JOIN live_rows s ON s.id = d.source_id AND s.source_type IS DISTINCT FROM 'ontology'
 WHERE d.memory_id = ANY (:facts::bytea[]) AND d.is_quoted AND d.source_id <> ALL (:facts::bytea[])
   AND EXISTS (SELECT FROM memories m WHERE m.id = d.memory_id AND m.type <> 'summary' AND m.deleted_cause IS DISTINCT FROM 'source')
-  AND EXISTS (SELECT FROM derived_memories own JOIN derived_memories other ON other.memory_id = own.memory_id
-              WHERE own.source_id = s.id AND other.source_id <> s.id)
+  AND EXISTS (SELECT FROM node_state WHERE key = ANY (:counts::text[]))
 ON CONFLICT (memory_id, kind) DO UPDATE SET payload = j.payload || excluded.payload, completed_at = NULL;
 
 -- name: complete

@@ -16,14 +16,17 @@ from node.search.verdicts import NO_VERDICT, Ending
 from storage.filters import Filters, passes
 from storage.model import NO_DETAILS, MemoryId, Resident, Visibility
 from storage.rows.memory import memory_lists, standing
+from storage.text.calendar_dates import end_moment
 from storage.text.cues import Weight
 from storage.text.entity_names import canonical
-from storage.text.quotes import GAP
+from storage.text.quotes import GAP, MAX_WHOLE_CHARS
 from storage.text.sentences import split_sentences
-from storage.text.standing import statements_of
+from storage.text.standing import is_vital, statements_of
+from storage.text.terms import query_words, text_terms
 
 USER_NAMES: Final = ("user", "the user", "me")
 """Names of the entity that stands for the user, besides the user's id."""
+PARTLY_NAMED: Final = 0.4
 
 Kind: TypeAlias = Literal["constraint", "pinned", "claim", "statement"]
 
@@ -65,7 +68,7 @@ async def read_claims(entries: Entries, filters: Filters) -> Claims:
         return ()
     names = [*USER_NAMES, canonical(agent.user_id or "")]
     viewer = context.agents.viewer(agent)
-    found = await context.db.read(standing.claims, viewer, names, context.now(), filters.as_of)
+    found = await context.db.read(standing.claims, viewer, names, filters.as_of)
     claims = [(entries.resident(each.memory), each) for each in found]
     return [each for each in claims if passes(each[0], filters)]
 
@@ -75,12 +78,15 @@ def declared_profile(
 ) -> Profile:
     """The part of a profile that needs no reading of texts: the claims, and what is pinned."""
     profile: Profile = {}
+    now = filters.as_of or entries.context.now()
     for memory, claim in claims:
         if claim.source is not None and has_secret(memory.content):
             continue
+        if claim.holds_until is not None and end_moment(claim.holds_until) <= now:
+            continue
         kind: Kind = "constraint" if claim.is_constraint else "claim"
         profile[memory.id] = Standing(
-            memory, memory.content, kind, path=claim.path, source=claim.source
+            memory, memory.content, kind, _weight_of(claim), claim.path, claim.source
         )
     for memory in _pinned_for(entries, pinned, filters):
         kind = "constraint" if memory.type == "constraint" else "pinned"
@@ -88,8 +94,35 @@ def declared_profile(
     return profile
 
 
+def _weight_of(claim: standing.Claim) -> Weight:
+    """A model finds a hundred facts in a year, and not all can come before a prompt's subject."""
+    if claim.source is None or claim.is_constraint:
+        return Weight.VITAL
+    if not claim.is_about_user:
+        return Weight.POSSIBLE
+    return Weight.VITAL if is_vital(f"{claim.path}: {claim.memory.content}") else Weight.CLEAR
+
+
+def claims_named_in(prompt: str, claims: Claims) -> dict[MemoryId, float]:
+    """The claims whose aspect or key a short prompt names, as "my trips" does for the key `trip`.
+
+    Each has its share of a full match.
+    """
+    words = query_words(prompt) if claims and len(prompt) <= MAX_WHOLE_CHARS else ()
+    asked = {form for forms in words for form in forms}
+    found = {}
+    for memory, claim in claims if asked else ():
+        _, aspect, *_, key = claim.path.replace("_", " ").rsplit(PATH_SEPARATOR, 3)
+        in_key = [not asked.isdisjoint(forms) for forms in query_words(key)]
+        if in_key and all(in_key):
+            found[memory.id] = 1.0
+        elif any(in_key) or not asked.isdisjoint(text_terms(aspect).weights):
+            found[memory.id] = PARTLY_NAMED
+    return found
+
+
 def without_outdated(entries: Entries, profile: Profile) -> Profile:
-    """A profile without the claims that have run out, and the statements that are outdated.
+    """A profile without the statements that are outdated.
 
     What is pinned stays, with its mark.
     """
@@ -98,9 +131,9 @@ def without_outdated(entries: Entries, profile: Profile) -> Profile:
     kept: Profile = {}
     for memory_id, each in profile.items():
         endings = entries.verdicts.get(memory_id, NO_VERDICT).endings
-        if not endings or each.kind == "pinned":
+        if not endings or each.kind != "statement":
             kept[memory_id] = each
-        elif each.kind == "statement" and (text := _other_statements(each, endings)):
+        elif text := _other_statements(each, endings):
             kept[memory_id] = each._replace(text=text)
     return kept
 

@@ -155,7 +155,8 @@ class _Judge:
         endings = []
         for each in claims:
             ending = ended.get(each.claim_id)
-            if ending is None or not (each.source_id == memory.id or ending.is_in(memory.content)):
+            is_own = each.source_id == memory.id
+            if ending is None or not (is_own or _repeats(memory, dated, ending)):
                 continue
             if each.claim_key in current_keys:
                 ending = ending._replace(fact=f'"{self._versions[each.claim_id].memory.content}"')
@@ -203,6 +204,13 @@ class _Judge:
         if until is None or restated is claim or claim.holds_until == until:
             return None
         return until if end_moment(until) <= self._now else None
+
+
+def _repeats(memory: Resident, dated: Version | None, ending: Ending) -> bool:
+    """Whether a reply or summary has the old value. A summary that saw the change has the new."""
+    if dated and ending.successor and ending.successor.said_at <= dated.said_at:
+        return False
+    return ending.is_in(memory.content)
 
 
 def _replaced_since(old: Version, new: Version) -> CalendarDate:

@@ -33,6 +33,8 @@ GENERAL_SHARE: Final = 1 / 4
 general memory alone may take up to half of the budget."""
 MAX_QUOTATION_CHARS: Final = 2_000
 """The most room that a whole text can free by replacing a quotation from it."""
+NAMED_CLAIM_BONUS: Final = 8.0
+"""For a claim whose key the prompt names, which is surer than the best hit of a recall."""
 
 
 class Options(NamedTuple):
@@ -105,6 +107,8 @@ class Chooser:
         values = self._offers.values.of(
             places, weights, lengths, shares, has_clear_hit=self._offers.has_clear_hit
         )
+        for at, share in self._offers.named_claims.items():
+            values[places == at] += NAMED_CLAIM_BONUS * share
         order = np.lexsort((-places, -values))  # of equal ones, the newest first
         order = self._within_general_share(order, is_general, places, texts)
         ordered = [texts[at] for at in order.tolist()]
@@ -225,7 +229,7 @@ class Chooser:
             group = self._entries_for(at, text)
             if not group:
                 continue
-            for later in self._offers.corrections.of(at):
+            for later in (*self._offers.corrections.of(at), *self._successors_of(group)):
                 group += self._entries_for(
                     later, best_text.get(later) or candidates.memories[later].content
                 )
@@ -245,6 +249,15 @@ class Chooser:
             self.repeats.drop_from(packing, group)
             room_chars = packing.characters_left(limit)
             quoted.update(candidates.index[entry.ids[0]] for entry in group if entry.is_excerpt)
+
+    def _successors_of(self, entries: Sequence[Entry]) -> list[int]:
+        """What is true instead of outdated entries, as far as it matches the prompt."""
+        if not self._entries.verdicts:
+            return []
+        offers = self._offers
+        ids = [x.successor.memory.id for each in entries for x in each.shown_endings if x.successor]
+        places = (self._candidates.index.get(each, NONE) for each in ids)
+        return [at for at in places if at in offers.hits or at in offers.named_claims]
 
     def _entries_for(self, at: int, text: str) -> list[Entry]:
         """The entry of a candidate, after its question if it is a short answer.

@@ -19,6 +19,7 @@ from node.contexts.history.corrections import Corrections
 from node.contexts.history.values import Values
 from node.contexts.hits import CLEAR_RELEVANCE, combined_score, is_update, least_relevance
 from node.contexts.small_talk import is_pleasantry, says_little
+from node.contexts.standing import claims_named_in
 from node.contexts.work.team_turns import Team
 from node.contexts.work.turn_labels import are_shared_turns, find_labels, hours_of
 from storage.model import NO_DETAILS
@@ -98,9 +99,12 @@ class Offers:
         self.is_offered: Mask = np.zeros(candidates.count, np.bool_)
         """The candidates whose whole text is an option."""
         self.matches: list[WordMatches] = []
+        self.named_claims: dict[int, float] = {}
+        """See `claims_named_in`."""
         if draft.has_search:
             floor = draft.entries.context.settings.relevance_floor
             self.is_offered = self._whole_texts_on_offer(floor)
+            self._offer_named_claims()
             self.matches = [
                 self._word_matches(words, held)
                 for words, held in candidates.columns.words_held.items()
@@ -177,6 +181,14 @@ class Offers:
         if self._is_teams is not None:
             is_offered &= ~self._is_teams
         return is_offered & ~self.is_hidden
+
+    def _offer_named_claims(self) -> None:
+        """These include claims that are over, such as last year's trips."""
+        claims = self._draft.background.claims
+        for memory_id, share in claims_named_in(self.wanted.query, claims).items():
+            if (at := self.candidates.index.get(memory_id)) is not None:
+                self.named_claims[at] = share
+                self.is_offered[at] = True
 
     def _word_matches(self, words: Words, held: Mask) -> WordMatches:
         """Search all offered texts, since a recall favours short ones and the user's own."""

@@ -16,7 +16,7 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge import graphs
 from storage.rows.memory.memories import from_row, viewer_arguments
-from storage.text.calendar_dates import day_of
+from storage.text.calendar_dates import CalendarDate
 from storage.text.cues import Weight
 from storage.text.standing import HALF_EXCHANGE
 
@@ -40,7 +40,9 @@ class Claim(msgspec.Struct, frozen=True):
     path: str
     is_constraint: bool
     source: MemoryId | None
-    """A memory that it was extracted from."""
+    """The memory that it was extracted from."""
+    is_about_user: bool
+    holds_until: CalendarDate | None
 
 
 class Version(msgspec.Struct, frozen=True):
@@ -107,17 +109,18 @@ async def newest_of_colleagues(
 
 
 async def claims(
-    tx: Tx, viewer: Viewer, names: Sequence[str], now: datetime, as_of: datetime | None
+    tx: Tx, viewer: Viewer, names: Sequence[str], as_of: datetime | None
 ) -> list[Claim]:
     """Current claims: about the entities with these canonical `names`, pinned ones, the user's."""
     arguments = graphs.viewer_arguments(viewer) | {"names": names, "limit": MOST, "as_of": as_of}
-    arguments["today"] = day_of(as_of or now)
     return [
         Claim(
             from_row(row),
             row["path"],
             row["is_constraint"],
             bytes.fromhex(row["source"]) if row["source"] else None,
+            row["is_about_user"],
+            row["holds_until"],
         )
         for row in await tx.fetch(SQL.claims, **arguments)
     ]

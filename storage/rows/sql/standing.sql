@@ -131,17 +131,16 @@ WITH readable AS MATERIALIZED (
          ORDER BY mentions DESC, id LIMIT :limit)
     ) found GROUP BY id, name
 )
-SELECT m.*, c.path, c.is_constraint,
+SELECT m.*, c.path, c.is_constraint, c.is_about_user, c.holds_until,
        (SELECT encode(d.source_id, 'hex') FROM derived_memories d WHERE d.memory_id = c.id
         ORDER BY d.is_quoted DESC, EXISTS (SELECT FROM entity_attributes lender WHERE lender.id = d.source_id),
                  d.source_id LIMIT 1) AS source
 FROM (
     SELECT c.id, concat_ws(' / ', e.name, p.name, nullif(c.group_key, 'general'), c.claim_key) AS path,
-           c.kind = 'constraint' AS is_constraint,
+           c.kind = 'constraint' AS is_constraint, e.place = 0 AS is_about_user, c.holds_until,
            row_number() OVER (ORDER BY c.kind <> 'constraint', e.place, c.importance * p.weight DESC, c.created_at DESC, c.id) AS place
     FROM chosen e JOIN entity_aspects p ON p.entity_id = e.id AND p.archived_at IS NULL
     JOIN claims_at(:as_of) c ON c.aspect_id = p.id AND c.status = 'active' AND c.graph_id = ANY (ARRAY(SELECT graph_id FROM readable))
-    WHERE c.holds_until IS NULL OR c.holds_until COLLATE "C" >= left(:today::text, length(c.holds_until))
     ORDER BY place LIMIT :limit
 ) c CROSS JOIN LATERAL (SELECT * FROM live_rows WHERE id = c.id OFFSET 0) m
 ORDER BY c.place;

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.support.memory_calls import post
@@ -140,7 +142,9 @@ async def test_a_backdated_claim_of_an_earlier_release_stands_under_its_own_day(
     text = "I fell from the ladder last Saturday, ouch"
     await note(edge, chat, "2026-05-29", text, fact(text, "fall", "The user fell last Saturday."))
     await edge.world.change("UPDATE memories SET created_at = '2026-05-23' WHERE type = 'semantic'")
-    assert "2026-05-29:\n- The user fell last Saturday. [from 2026-05-23]" in await profile_of(edge)
+    profile = await profile_of(edge)
+    assert re.findall(r"^(\S+):$", profile, re.MULTILINE) == ["2026-05-29"]
+    assert "- The user fell last Saturday. [from 2026-05-23]" in profile
 
 
 async def test_a_summary_has_the_day_of_its_conversation(edge, chat):

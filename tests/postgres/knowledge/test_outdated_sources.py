@@ -23,6 +23,7 @@ from tests.support.model_claims import (
     turn_on,
 )
 from tests.support.services import edge
+from tests.support.sessions import append, call
 
 __all__ = ["edge", "profiling_chat"]
 
@@ -234,6 +235,32 @@ async def test_an_overruled_verdict_waits_for_a_reviewer(edge, chat, text):
     ]
     await post(edge, f"ontology/proposals/{waiting['id']}/apply", user_id="ann")
     assert await current_claims(edge) == [other["value"]]
+
+
+async def test_a_small_context_has_what_is_true_instead_and_what_the_prompt_names(edge, chat):
+    relatives = [f"{x}{y} is a cousin" for x in ("Al", "Be", "Ce", "Do") for y in "bcdfghklmn"]
+    trivia = [fact(x, "relation", f"{x} of the user.", entity=x.split()[0]) for x in relatives]
+    await note(edge, chat, "2026-01-01", ". ".join(relatives), *trivia)
+    boss = fact("My boss is Feldman", "manager", "The user's boss is Feldman.")
+    trip = fact("I am in Oslo on 3 May", "trip", "The user is in Oslo.", until="2026-05-03")
+    new = fact("Nguyen owns the clinic", "manager", "Nguyen owns the clinic.")
+    for day, each in (("2026-01-09", boss), ("2026-04-01", trip), ("2026-05-13", new)):
+        await note(edge, chat, day, each["quote"], each)
+    context = await context_of(edge, "Who is my boss?", max_tokens=120)
+    assert "Nguyen" in context
+    assert "- My boss is Feldman" not in context
+    assert "Oslo" in await context_of(edge, "Which trips did I take?", max_tokens=120)
+
+
+async def test_a_summary_that_has_seen_the_change_is_not_outdated(edge, chat):
+    said = [OLD, "Noted.", "Sorry, not Leipzig: I live in Halle."]
+    await append(edge, "s", *said, user_id="ann")
+    halle = fact("I live in Halle", "city", "The user lives in Halle.")
+    sentence = {"quote": said[2], "sentence": "The user lives in Halle, not Leipzig."}
+    chat.script += [{"claims": [LEIPZIG, halle], "sentences": [sentence]}] * 2
+    await call(edge, "end", session="s", user_id="ann")
+    await tick(edge)
+    assert f"\n- {sentence['sentence']}" in await context_of(edge, "", sections=["summary"])
 
 
 async def test_no_limit_drops_a_fact(edge, chat):

@@ -10,6 +10,7 @@ successor is.
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
@@ -28,7 +29,7 @@ from storage.rows.knowledge.claim_sources import StatedClaim, Version
 from storage.rows.knowledge.claims import CLAIM
 from storage.rows.memory import sessions
 from storage.text.calendar_dates import CalendarDate, day_of, end_moment, first_moment
-from storage.text.compare.wording import say_the_same, topics_of, without_names
+from storage.text.compare.wording import say_the_same, topic_keys
 from storage.text.standing import is_own_words
 
 QUERY_S: Final = 1.0
@@ -43,18 +44,18 @@ class Ending(NamedTuple):
     fact: str
     """What a reader is told is outdated: the claim's key, or its text if the key is ambiguous."""
     since: CalendarDate
-    topics: frozenset[str]
+    topics: frozenset[int] = frozenset()
     successor: Version | None = None
     """What is true instead; None if its time has run out."""
 
     def is_in(self, text: str) -> bool:
-        """Whether a text that may repeat the claim has at least half of its topics."""
-        shared = self.topics & topics_of(text)
-        return bool(shared) and 2 * len(shared) >= len(self.topics)
+        """Whether a text that may repeat the claim has two of its topics, or half of them."""
+        shared = len(self.topics & topic_keys(text))
+        return shared > 0 and shared >= min(2, len(self.topics) / 2)
 
     def touches(self, part: str) -> bool:
         """Whether a part of the claim's source may be the one that states it."""
-        return not self.topics.isdisjoint(topics_of(part))
+        return not self.topics.isdisjoint(topic_keys(part))
 
 
 class Verdict(NamedTuple):
@@ -141,7 +142,7 @@ class _Judge:
         for memory_id, memory in shown.items():
             dated = self._versions.get(memory_id)
             if dated is not None and (since := self._lapsed_since(dated)):
-                found[memory_id] = Verdict(dated, (Ending(memory_id, "", since, frozenset()),))
+                found[memory_id] = Verdict(dated, (Ending(memory_id, "", since),))
             elif dated is not None or memory_id in claims_of:
                 found[memory_id] = self._verdict(memory, dated, claims_of[memory_id])
         return found
@@ -169,7 +170,7 @@ class _Judge:
         claim, newest = chain[0], chain[-1]
         text = claim.memory.content
         fact = stated.claim_key.replace("_", " ")
-        topics = frozenset(topics_of(without_names(text, [stated.entity])))
+        topics = topic_keys(text) - topic_keys(stated.entity)
         if say_the_same(text, newest.memory.content):
             since = self._lapsed_since(newest) or self._ended_since(claim, newest)
             return Ending(stated.claim_id, fact, since, topics) if since else None
@@ -207,9 +208,13 @@ class _Judge:
 
 
 def _repeats(memory: Resident, dated: Version | None, ending: Ending) -> bool:
-    """Whether a reply or summary has the old value. A summary that saw the change has the new."""
-    if dated and ending.successor and ending.successor.said_at <= dated.said_at:
-        return False
+    """Whether a reply or summary has the old value. One that has seen the change has the new."""
+    if (successor := ending.successor) is not None:
+        position = (memory.details or NO_DETAILS).position
+        said_ms = memory.created_ms if dated is None else to_ms(dated.said_at)
+        changed = (to_ms(successor.said_at), successor.said_position or 0)
+        if changed <= (said_ms, math.inf if position is None else position):
+            return False
     return ending.is_in(memory.content)
 
 

@@ -30,7 +30,7 @@ TURNS_BEFORE: Final = 10
 MAX_CONTEXT_CHARACTERS: Final = 3_000
 END_CHARS: Final = 300
 """Of a long turn, so much of its start and of its end is shown."""
-_ANSWERS: Final = YES | ANY_NEGATIONS | word_set("nope nein nee sure course certainly right please")
+_ANSWERS: Final = YES | ANY_NEGATIONS | word_set("nope nein nee ok okay sure course right please")
 
 
 async def with_context(

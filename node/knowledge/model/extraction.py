@@ -41,8 +41,10 @@ several can be true, as with allergies.
 Write 2026-09-14, 2026-09 or 2026, as exact as the text allows. when has the words of the text \
 that tell the time. Leave all three empty if the text does not say.
 - replaces lists all claims that it makes untrue, such as "K2, K5": a new job may end an employer, \
-a role and a manager. If a text changes a fact of an earlier text, give both claims, and name the \
-earlier one as C1 if it is the first claim of your answer, and so on.
+a role and a manager.
+- If a later text corrects or changes a fact, the earlier text still needs its own claim, or it \
+cannot be marked as outdated. The later claim names it in replaces: C1 is the first claim of your \
+answer, C2 the second, and so on.
 links: a relation between two named entities that holds now.
 assertions: a speaker's opinion, decision or doubt about an entity.
 Copy each quote word for word from one text, with its typos, and long enough to stand alone. \

@@ -255,8 +255,9 @@ def _new_slot(item: Mapping[str, str]) -> dict[str, str]:
     key = item["key"]
     is_at_work = "work" in aspect.lower()  # where "address" and "phone" are those of the office
     if canonical(item["entity"]) == canonical(THE_USER) and _has_one_value(item):
+        named = "job" if is_at_work and _key(item) in ("role", "position") else _key(item)
         for slot, pattern in USER_SLOTS.items():
-            if re.fullmatch(pattern, _key(item)) and (slot[0] == "work" or not is_at_work):
+            if re.fullmatch(pattern, named) and (slot[0] == "work" or not is_at_work):
                 aspect, key = slot
     return {"aspect": aspect, "claim_key": key}
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from datetime import datetime
+from typing import Final
 
 import msgspec
 import numpy as np
@@ -17,6 +18,8 @@ from storage.rows.memory.memories import from_row
 from storage.text.calendar_dates import CalendarDate
 
 SQL = load("claim_sources")
+TURNS_BEFORE: Final = 5
+"""A reply may repeat what was said in so many turns before it."""
 
 
 class Version(msgspec.Struct, frozen=True):
@@ -24,6 +27,8 @@ class Version(msgspec.Struct, frozen=True):
 
     memory: Memory
     said_at: datetime
+    said_position: int | None
+    """Of the turn in which it was said."""
     source_id: MemoryId | None
     """The text that it quotes."""
     holds_from: CalendarDate | None
@@ -48,6 +53,7 @@ async def versions(tx: Tx, ids: Collection[MemoryId]) -> dict[MemoryId, Version]
         row["id"]: Version(
             from_row(row),
             row["said_at"],
+            row["said_position"],
             row["quoted_id"],
             row["holds_from"],
             row["holds_until"],
@@ -66,10 +72,14 @@ async def stated_claims(
 ) -> list[StatedClaim]:
     """The claims of those memories of which something may have ended.
 
-    `replies` also get the claims of the turn before them, and `paraphrases` those of their sources.
+    `replies` also get the claims of the turns before them, and `paraphrases` those of their sources.
     """
     rows = await tx.fetch(
-        SQL.stated_claims, ids=list(ids), replies=list(replies), paraphrases=list(paraphrases)
+        SQL.stated_claims,
+        ids=list(ids),
+        replies=list(replies),
+        paraphrases=list(paraphrases),
+        turns_before=TURNS_BEFORE,
     )
     return [from_record(StatedClaim, row) for row in rows]
 

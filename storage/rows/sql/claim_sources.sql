@@ -9,25 +9,27 @@ WITH RECURSIVE chain AS (
     SELECT m.id::bytea, m.superseded_by::bytea FROM chain c JOIN memories m ON m.id = c.superseded_by
 )
 SELECT m.*, a.holds_from, a.holds_until, said.source_id AS quoted_id, coalesce(said.created_at, m.created_at) AS said_at,
+       said.position AS said_position,
        m.type = 'summary' AND EXISTS (
            SELECT FROM graphs g WHERE g.graph_id = said.graph_id AND g.summary_id = m.id) AS is_about_graph
 FROM chain c CROSS JOIN LATERAL (SELECT * FROM live_rows WHERE id = c.id OFFSET 0) m
 LEFT JOIN entity_attributes a ON a.id = m.id
 LEFT JOIN LATERAL (
-    SELECT d.source_id::bytea, d.graph_id, s.created_at FROM derived_memories d JOIN memories s ON s.id = d.source_id
+    SELECT d.source_id::bytea, d.graph_id, s.created_at, s.position
+    FROM derived_memories d JOIN memories s ON s.id = d.source_id
     WHERE d.memory_id = m.id AND (d.is_quoted OR m.type = 'summary') ORDER BY s.created_at DESC LIMIT 1
 ) said ON true;
 
 -- name: stated_claims
 -- The claims of the given memories, if one of them is superseded or has an end. A memory has the claims that quote it.
--- It may also repeat those of the turn that it answers, and of the texts that it was derived from.
+-- It may also repeat those of the turns that it follows, and of the texts that it was derived from.
 WITH texts AS (
     SELECT id AS memory_id, id AS source_id FROM unnest(:ids::bytea[]) AS id
     UNION ALL
     SELECT r.id, p.id FROM memories r CROSS JOIN LATERAL (
         SELECT p.id FROM memories p
-        WHERE p.sequence = r.sequence AND user_key(p.user_id) = user_key(r.user_id) AND p.position = r.position - 1
-          AND p.agent_id = r.agent_id OFFSET 0) p
+        WHERE p.sequence = r.sequence AND user_key(p.user_id) = user_key(r.user_id) AND p.agent_id = r.agent_id
+          AND p.position BETWEEN r.position - :turns_before::integer AND r.position - 1 OFFSET 0) p
     WHERE r.id = ANY (:replies::bytea[])
     UNION ALL
     SELECT memory_id, source_id FROM derived_memories WHERE memory_id = ANY (:paraphrases::bytea[])

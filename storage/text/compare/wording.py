@@ -17,7 +17,7 @@ from storage.text.lexicon import (
     NEUTRAL,
     THIRD_PERSONS,
 )
-from storage.text.terms import ENGLISH, has_unspaced, main_stems, stem
+from storage.text.terms import ENGLISH, has_unspaced, main_stems, stem, verdict_cache
 
 MAX_STEMS: Final = 2_000
 PREFIX: Final = 5
@@ -50,6 +50,12 @@ def topics_of(text: str) -> set[str]:
     """The stems that tell what a text or a key is about; numbers are not among them."""
     stems = main_stems(_NUMBER.sub(" ", text.replace("_", " ")), MAX_STEMS)
     return {each for each in stems if len(each) > 2 or has_unspaced(each)} - WITHOUT_TOPIC
+
+
+@verdict_cache
+def topic_keys(text: str, /) -> frozenset[int]:
+    """The hashes of `topics_of`, for texts that every context compares again."""
+    return frozenset(map(hash, topics_of(text)))
 
 
 def numbers_in(text: str) -> set[str]:
@@ -104,7 +110,8 @@ def may_end_something(text: str) -> bool:
     return reports_ending(text) or not ANY_NEGATIONS.isdisjoint(words_of(text))
 
 
-def say_the_same(one: str, other: str) -> bool:
+@verdict_cache
+def say_the_same(one: str, other: str, /) -> bool:
     """Whether two statements differ only in their function words, and neither negates the other."""
     is_alike = {*main_stems(one, MAX_STEMS)} == {*main_stems(other, MAX_STEMS)}
     return is_alike and content_words(one) == content_words(other)

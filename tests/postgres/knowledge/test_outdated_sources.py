@@ -152,6 +152,15 @@ async def test_the_reply_that_repeats_a_source_is_outdated_too(edge, chat):
     assert [each.startswith("- [outdated since 2026-08-01: city]") for each in lines] == [True] * 2
 
 
+async def test_a_later_reply_is_outdated_unless_it_follows_the_change(edge, chat):
+    replies = ["Noted.", "Then try the market of Leipzig.", "So it is Halle, not Leipzig."]
+    said = [OLD, replies[0], "Where can I shop?", replies[1], "I live in Halle.", replies[2]]
+    await tell(edge, chat, said, LEIPZIG, fact(said[4], "city", "The user lives in Halle."))
+    context = await context_of(edge, "Leipzig")
+    assert f"city] assistant: {replies[1]}" in context
+    assert f"- assistant: {replies[2]}" in context
+
+
 async def test_a_text_that_arrives_late_is_outdated_at_once(edge, chat):
     await note(edge, chat, "2026-06-20", NEW, HAMBURG)
     await note(edge, chat, "2026-01-12", OLD, LEIPZIG, links=[link(OLD, "lives_in", "Leipzig")])

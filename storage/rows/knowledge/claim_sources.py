@@ -72,7 +72,7 @@ async def stated_claims(
 ) -> list[StatedClaim]:
     """The claims of those memories of which something may have ended.
 
-    `replies` also get the claims of the turns before them, and `paraphrases` those of their sources.
+    `replies` also get the claims of earlier turns, and `paraphrases` those of their sources.
     """
     rows = await tx.fetch(
         SQL.stated_claims,

@@ -2403,6 +2403,7 @@ class ProfileEntry(Record, frozen=True, kw_only=True):
     source_id: str
     created_at: datetime
     exchange: list[Said] | None = None
+    period: str | None = None
 
 
 class ProjectInfo(Record, frozen=True, kw_only=True):

@@ -150,6 +150,8 @@ def recall(
             hit["content"].append(f"\nfrom {safe(hit['source_id'])}", "dim")
         if rivals := hit.get("conflicts_with"):
             hit["content"].append(f"\nconflicts with {safe(', '.join(rivals))}", "yellow")
+        if dates := [x for x in hit.get("tags", ()) if x.startswith(("from:", "until:"))]:
+            hit["content"].append(f"\n{safe(', '.join(dates))}", "dim")
         for each in hit.get("outdated", ()):
             ended = f"{each['fact']} outdated since {each['since']}".lstrip()
             hit["content"].append(f"\n{safe(ended)}", "yellow")

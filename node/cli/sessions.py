@@ -100,6 +100,7 @@ def profile(answer: Answer) -> None:
     for each in answer["entries"]:
         day = datetime.fromisoformat(each["created_at"]).astimezone().date()
         text = " ".join(each["content"].split())
+        text += f" [{each['period']}]" if "period" in each else ""
         click.echo(f"{each['memory_id']}  {day}  {each['kind']:10}  {safe(text)}")
     if not answer["entries"]:
         click.echo("The profile is empty.", err=True)

@@ -13,9 +13,9 @@ from node.search.context import SearchContext
 from node.search.verdicts import DERIVED, NO_VERDICT, Verdicts
 from storage.conversations import TURN
 from storage.filters import CONVERSATION, repository_of
-from storage.model import NO_DETAILS, AgentProfile, Details, Memory, MemoryId, Resident
+from storage.model import NO_DETAILS, AgentProfile, Details, Memory, MemoryId, Resident, to_ms
 from storage.postgres.pool import Tx
-from storage.rows.knowledge.claim_sources import Version
+from storage.rows.knowledge.claims import CLAIM, period_in
 from storage.rows.knowledge.graph_summaries import SUMMARY
 from storage.rows.memory import memory_lists, sessions, standing
 from storage.text.calendar_dates import day_of
@@ -34,14 +34,14 @@ def _label_of_fact(details: Details) -> str | None:
     return f"inferred from {details.who}"
 
 
-def _period_of(claim: Version) -> str:
+def _period_of(claim: Resident, said_at: datetime) -> str:
     """The dates of a claim that neither its text nor the day on which it was said tells."""
-    text = claim.memory.content
-    start = claim.holds_from
-    if start is None and claim.source_id is not None:
-        start = min(day_of(claim.memory.created_at), day_of(claim.said_at))
-    dates = {"from": None if start == day_of(claim.said_at) else start, "until": claim.holds_until}
-    return " ".join(f"{word} {date}" for word, date in dates.items() if date and date not in text)
+    start, until = period_in(claim.tags)
+    if start is None and claim.created_ms < to_ms(said_at):  # as releases before 0.9 dated it
+        start = day_of(datetime.fromtimestamp(claim.created_ms / 1000, UTC))
+    dates = {"from": None if start == day_of(said_at) else start, "until": until}
+    told = (f"{word} {date}" for word, date in dates.items() if date and date not in claim.content)
+    return " ".join(told)
 
 
 class Entries(msgspec.Struct, frozen=True):
@@ -93,6 +93,7 @@ class Entries(msgspec.Struct, frozen=True):
         label = path or details.who
         verdict = self.verdicts.get(memory.id, NO_VERDICT)
         dated = verdict.dated
+        said_at = time_of(memory) if dated is None or dated.source_id is None else dated.said_at
         if memory.type == SUMMARY or details.source_type == sessions.SUMMARY:
             label = label or ("summary" if details.source_type in DERIVED else None)
         elif not path and details.source_type in DERIVED and (dated is None or dated.source_id):
@@ -108,7 +109,7 @@ class Entries(msgspec.Struct, frozen=True):
             [memory.id],
             memory.content,
             label or None,
-            time_of(memory) if dated is None or dated.source_id is None else dated.said_at,
+            said_at,
             (details.sequence or "", place),
             score,
             memory,
@@ -116,7 +117,9 @@ class Entries(msgspec.Struct, frozen=True):
             conversation=conversation,
             recurrences=self.recurrences.get(memory.id, 1),
             endings=verdict.endings,
-            period="" if dated is None else _period_of(dated),
+            period=_period_of(memory, said_at)
+            if memory.type == CLAIM and details.source_type in DERIVED
+            else "",
         )
 
     def of_summary(

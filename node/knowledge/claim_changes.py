@@ -523,11 +523,12 @@ async def _store(
     """Store the new value of a slot, true from `at`; returns its id."""
     confidence = change.confidence if given.confidence is None else given.confidence
     importance = confidence if given.importance is None else given.importance
+    holds_from, holds_until = _period_of(given)
+    tags = (CLAIM, "attribute", *claims.period_tags(holds_from, holds_until))
     new = await change.store_statement(
-        filled.labels, type=CLAIM, tags=(CLAIM, "attribute"), importance=importance, created_at=at
+        filled.labels, type=CLAIM, tags=tags, importance=importance, created_at=at
     )
     slot = filled.slot
-    holds_from, holds_until = _period_of(given)
     await change.rows.add_claim(
         Claim(
             id=new,

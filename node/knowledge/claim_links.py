@@ -18,6 +18,7 @@ from storage.postgres.pool import Tx
 from storage.rows.knowledge import claim_sources, entity_links
 from storage.rows.knowledge.claims import CLAIM
 from storage.rows.knowledge.entity_links import CLAIM_ENDED, LinkOfClaim
+from storage.text.calendar_dates import first_moment
 from storage.text.compare.wording import may_end_something, whole_name
 
 PERMANENT: Final = frozenset({"founded", "built", "knows", "studied_at"})
@@ -37,7 +38,9 @@ async def end_links(
     if successor is None:
         return
     text = successor.memory.content
-    is_ending = successor.holds_until is not None or may_end_something(text)
+    until = successor.holds_until
+    is_over = until is not None and first_moment(until) <= successor.said_at
+    is_ending = is_over or may_end_something(text)
     ended = [
         each.id
         for each in links

@@ -16,6 +16,7 @@ from storage.postgres.pool import Tx
 from storage.rows.knowledge import derived_memories, entity_links, graphs, mentions
 from storage.rows.knowledge.derived_memories import GraphPurge
 from storage.rows.knowledge.entity_links import SOURCE_DELETED
+from storage.rows.maintenance import model_jobs
 from storage.users import UserId
 
 
@@ -92,6 +93,8 @@ class GraphDerivations:
             await entity_links.end_with_sources(
                 tx, [*ids, *descendants], now, actor, SOURCE_DELETED
             )
+            if descendants:
+                await model_jobs.read_again(tx, lost=descendants, gone=ids)
 
     async def recovered(self, tx: Tx, rows: Sequence[Memory]) -> None:
         if ids := self._followed(rows):

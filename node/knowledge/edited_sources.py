@@ -11,6 +11,7 @@ from storage.model import Memory
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.knowledge import derived_memories, entity_links, hints, proposals
+from storage.rows.maintenance import model_jobs
 from storage.rows.memory import memories
 from storage.text.compare.evidence import TextEdit
 
@@ -51,6 +52,8 @@ async def end_unsupported(
     await entity_links.archive(tx, [one.id for one in ended if one.is_link], now, actor, REASON)
     ids = [one.id for one in ended if not one.is_link]
     ids += await derived_memories.derived_from(tx, ids)
+    if ids:
+        await model_jobs.read_again(tx, lost=ids, gone=[old.id])
     return await memories.by_ids(tx, [*{*ids} - await tombstones.existing(tx, ids)], lock=True)
 
 

@@ -40,6 +40,7 @@ from node.memory.writing.drafts import (
 from node.memory.writing.versions import revise
 from node.memory.writing.writer import RememberResult
 from storage.content import NormalContent
+from storage.conversations import TURN
 from storage.errors import Conflict, InvalidInput, NotFound, StateConflict
 from storage.filters import Filters, real
 from storage.items.sharing import given_stamp, is_deletion, stamp_of
@@ -493,11 +494,15 @@ async def archive_all(context: WriteContext, agent: AgentProfile, *, actor: str)
 
     async def work(tx: Tx) -> list[Changed]:
         rows = await memories.lock_live(tx, ids)
-        return [
+        changed = [
             await _change(tx, context, row, archived, None, actor)
             for row in rows
             if row.agent_id == agent.id
         ]
+        for new, old in changed:
+            if old is not None and old.source_type == TURN:  # a colleague's fact may use its words
+                await _pass_on(tx, context, old, new, actor)
+        return changed
 
     while ids := await context.db.read(
         memory_lists.ids_of_agent, agent.id, BATCH_ROWS, readable=True

@@ -28,8 +28,15 @@ from storage.rows.knowledge import claim_sources
 from storage.rows.knowledge.claim_sources import StatedClaim, Version
 from storage.rows.knowledge.claims import CLAIM
 from storage.rows.memory import sessions
-from storage.text.calendar_dates import CalendarDate, day_of, end_moment, first_moment
-from storage.text.compare.wording import say_the_same, topic_keys
+from storage.text.calendar_dates import (
+    CalendarDate,
+    day_of,
+    end_moment,
+    first_moment,
+    without_mentions,
+)
+from storage.text.compare.wording import restates, topic_keys
+from storage.text.dates import find_periods
 from storage.text.standing import is_own_words
 
 QUERY_S: Final = 1.0
@@ -171,12 +178,12 @@ class _Judge:
         text = claim.memory.content
         fact = stated.claim_key.replace("_", " ")
         topics = topic_keys(text) - topic_keys(stated.entity)
-        if say_the_same(text, newest.memory.content):
+        if _continues(newest, claim):
             since = self._lapsed_since(newest) or self._ended_since(claim, newest)
             return Ending(stated.claim_id, fact, since, topics) if since else None
         if newest.source_id == stated.source_id:  # "I used to live in Rome, and now in Graz"
             return None
-        at = next(at for at, x in enumerate(chain) if not say_the_same(text, x.memory.content))
+        at = next(at for at, x in enumerate(chain) if not _continues(x, claim))
         return Ending(
             stated.claim_id, fact, _replaced_since(*chain[at - 1 : at + 1]), topics, newest
         )
@@ -205,6 +212,16 @@ class _Judge:
         if until is None or restated is claim or claim.holds_until == until:
             return None
         return until if end_moment(until) <= self._now else None
+
+
+def _continues(later: Version, claim: Version) -> bool:
+    """Whether a later value only says a claim again, perhaps with a detail or with its end."""
+    if later is claim:
+        return True
+    text = later.memory.content
+    if later.holds_until is not None and later.holds_until != claim.holds_until:
+        text = without_mentions(text, find_periods(text, later.said_at))
+    return restates(text, claim.memory.content)
 
 
 def _repeats(memory: Resident, dated: Version | None, ending: Ending) -> bool:

@@ -193,6 +193,7 @@ class ProfileEntry(Result):
     source_id: str
     created_at: Time
     exchange: Omittable[list[Said]] = UNSET
+    period: Omittable[str] = UNSET  # when a claim holds, such as `from 2026-09`
 
 
 class UserProfile(Result):
@@ -331,6 +332,7 @@ async def profile(call: Call, given: ProfileInput) -> UserProfile:
                 exchange=[
                     Said(id_text(row.id), row.who, row.content) for row in exchanges.get(source, ())
                 ],
+                period=entry.period or UNSET,
             )
         )
     return UserProfile(packing.text(), packing.tokens, found, len(draft.omitted))

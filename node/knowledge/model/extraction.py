@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from typing import Final, get_args
 
 import trio
@@ -16,10 +16,8 @@ from node.knowledge.model.known_claims import MAX_KNOWN_BYTES, dated_line, known
 from node.knowledge.model.passages import Passage, in_batches
 from node.knowledge.model.prompt import Task
 from node.knowledge.sourced_facts import SourcedFact
-from storage.model import Memory, MemoryId
-from storage.rows.knowledge import model_inputs
+from storage.model import Memory
 from storage.rows.maintenance import model_jobs
-from storage.text.compare.wording import content_words
 
 TYPES: Final = ("person", "organization", "place", "project", "system", "tool", "event", "concept")
 LINKS: Final = (
@@ -101,29 +99,6 @@ async def extract_passages(
     facts, counts = await trio.to_thread.run_sync(supported_facts, answer, passages, known, types)
     await model.context.db.transact(model_jobs.count_facts, counts)
     return facts
-
-
-async def only_lost_facts(
-    model: LanguageModel, facts: Sequence[SourcedFact], read_before: Collection[MemoryId]
-) -> list[SourcedFact]:
-    """Leave out what the texts that were `read_before` have given already, in whatever words.
-
-    Otherwise a second reading would double their claims, and bring back those that have ended.
-    """
-    stated = await model.context.db.read(model_inputs.facts_of_texts, [*read_before])
-
-    def is_lost(each: SourcedFact) -> bool:
-        payload = each.fact.payload
-        if each.source.id not in read_before or each.fact.operation == "create_entity":
-            return True
-        text = payload.get("value") or payload.get("content") or payload.get("superseded_by")
-        if text is None:
-            return False  # a link, which has only one source
-        words = content_words(text)
-        known = (content_words(other) for source, other in stated if source == each.source.id)
-        return not any(words <= other or other <= words for other in known if other)
-
-    return [*filter(is_lost, facts)]
 
 
 async def extract_texts(

@@ -19,6 +19,7 @@ from storage.model import to_ms
 from storage.text.calendar_dates import (
     DAY_CHARS,
     MONTH_CHARS,
+    YEAR_CHARS,
     CalendarDate,
     day_of,
     end_moment,
@@ -29,8 +30,13 @@ from storage.text.calendar_dates import (
     without_mentions,
 )
 from storage.text.dates import FOREVER, Mention, Period, find_periods
+from storage.text.languages import has_phrase, words_of
 
 WEEK_MS: Final = timedelta(weeks=1) // timedelta(milliseconds=1)
+_LOOKING_AHEAD: Final = (
+    "will ll going_to plan planning soon later werde werden wird bald später vais allons bientôt "
+    "voy vamos pronto vou presto binnenkort zal zullen"
+)
 _CLOCK: Final = re.compile(r"[T ]\d\d:.*")
 
 
@@ -64,14 +70,32 @@ class FactDates(NamedTuple):
 
     start: CalendarDate | None = None
     until: CalendarDate | None = None
+    is_vague_plan: bool = False
+    """Whether it lies ahead, but no day is known on which it has surely begun."""
 
 
 def checked_dates(start: str, until: str, words: Sequence[TimeWords]) -> FactDates:
     """Those of the model's dates that some of the words allow."""
-    dates = FactDates(_checked(start, words), _checked(until, words))
-    if dates.start and dates.until and end_moment(dates.until) <= first_moment(dates.start):
+    first = _checked(start, words)
+    last = _checked(until, words)
+    if first and last and end_moment(last) <= first_moment(first):
         return FactDates()
-    return dates
+    return FactDates(first, last, first is not None and _is_vague_plan(first, words))
+
+
+def _is_vague_plan(start: CalendarDate, words: Sequence[TimeWords]) -> bool:
+    """As "next year" and "at the end of this month" are, which do not begin with their period."""
+    said_at = words[0].said_at
+    if len(start) == DAY_CHARS or end_moment(start) <= said_at:
+        return False
+    if first_moment(start) > said_at:
+        return len(start) == YEAR_CHARS
+    rest = Period(to_ms(said_at), to_ms(end_moment(start)))
+    for each in words:
+        readings = each.readings(find_periods(each.text, each.said_at))
+        if any(rest.start_ms < reading.start_ms < rest.end_ms for reading in readings):
+            return True
+    return any(has_phrase(_LOOKING_AHEAD, words_of(each.text)) for each in words)
 
 
 def _checked(given: str, words: Sequence[TimeWords]) -> CalendarDate | None:
@@ -96,7 +120,9 @@ def without_backed_dates(
     In a language that the parser lacks, the numbers of the fact's own dates are taken for those.
     """
     said_at = words[0].said_at
-    own = [_period_of(each) for each in (*filter(None, dates), day_of(said_at))]
+    own = [
+        _period_of(each) for each in (*filter(None, (dates.start, dates.until)), day_of(said_at))
+    ]
     written = [each for each in find_periods(statement, said_at) if _is_written_out(each)]
     for mention in written:
         periods = [*_yearly_readings(mention)]
@@ -104,7 +130,7 @@ def without_backed_dates(
         if not (is_own or any(each.allow(period) for each in words for period in periods)):
             return None
     rest = without_mentions(statement, written)
-    for date in filter(None, dates):
+    for date in filter(None, (dates.start, dates.until)):
         if not written and date[:4] in rest:
             numbers = "|".join(f"0?{int(each)}" for each in date.split("-"))
             rest = re.sub(rf"(?<!\d)(?:{numbers})(?!\d)", " ", rest)

@@ -114,9 +114,12 @@ class Slots:
         known = self._in_slot(item)
         slot = _slot_of(known[0]) if known else _new_slot(item)
         named = self._named(claim, slot) or self._with_other_amount(claim, slot)
-        is_set = _has_one_value(item) and not _leaves_the_present(claim, named)
+        in_slot = [each for each in self._current() if each.is_in(entity, slot)]
+        is_set = _has_one_value(item) and not _leaves_the_present(claim, named, in_slot)
+        if claim.dates.is_vague_plan:  # it can end other plans, but nothing that holds now
+            named = [each for each in named if each.is_ahead_of(claim.source.created_at)]
         if is_set and not claim.is_sure:
-            named = named or [each for each in self._current() if each.is_in(entity, slot)]
+            named = named or in_slot
         named = [each for each in named if canonical(each.text) != canonical(claim.value)]
         accepted = [each for each in named if self._may_end(each, claim)]
         fields: dict[str, Any] = {**slot}
@@ -215,12 +218,17 @@ def _is_about(value: Value, topics: set[str]) -> bool:
     return bool(subject & topics) or any(each.startswith(short_forms) for each in subject)
 
 
-def _leaves_the_present(claim: NewClaim, named: Sequence[Value]) -> bool:
-    """Whether a claim tells of what is over, or calls off a plan. Neither is the new value."""
+def _leaves_the_present(claim: NewClaim, named: Sequence[Value], in_slot: Sequence[Value]) -> bool:
+    """Whether a claim is not the new value of its slot, although that has only one at a time.
+
+    It may be a vague plan, call off a plan, or tell of something past or temporary.
+    """
     said_at = claim.source.created_at
     until = claim.dates.until
-    if until is not None and end_moment(until) <= said_at:
+    if claim.dates.is_vague_plan or (until is not None and end_moment(until) <= said_at):
         return True
+    if until is not None and not named:
+        return not any(_is_about(each, topics_of(claim.value)) for each in in_slot)
     start = claim.dates.start
     if start and first_moment(start) > said_at and not may_end_something(claim.value):
         return False  # a postponed plan

@@ -30,10 +30,11 @@ from node.knowledge.model.errors import (
     ModelUnavailable,
     UnclearFault,
 )
-from node.knowledge.model.extraction import extract_passages, only_lost_facts
+from node.knowledge.model.extraction import extract_passages
 from node.knowledge.model.gateway import ACTOR, LanguageModel, SourceChanged
 from node.knowledge.model.known_claims import MAX_KNOWN_BYTES
 from node.knowledge.model.passages import Passage
+from node.knowledge.model.second_reading import only_lost_facts
 from node.knowledge.model.summaries import summarise_turns
 from node.knowledge.sourced_facts import THE_USER, SourcedFact, apply_each, by_rules, propose_facts
 from node.process.periodic import every
@@ -217,8 +218,8 @@ class ModelWorker:
         head, _ = batch[0]
         rooms = (room_beside(head, x) for x in (MAX_KNOWN_BYTES, MAX_CONTEXT_CHARACTERS))
         facts = await extract_passages(self.model, passages, *rooms) if passages else []
-        if read_before := {job.memory_id for job, _ in batch if job.is_repeat}:
-            facts = await only_lost_facts(self.model, facts, read_before)
+        if ended_by := {job.memory_id: job.ended_by for job, _ in batch if job.is_repeat}:
+            facts = await self._context.db.read(only_lost_facts, facts, ended_by)
 
         async def finish(tx: Tx) -> None:
             done = [job for job, passage in batch if passage.end is None]

@@ -152,8 +152,8 @@ async def replace_claims(
     """
     new, *earlier = await _locked_in_order(tx, [successor, *ids])
     inherited = await memories.by_ids(tx, [name for row in earlier for name in row.corrects])
-    # A plan that is called off has replaced nothing.
-    ended = [row for row in inherited if row.superseded_by is not None]
+    # A plan that is called off before its date has replaced nothing.
+    ended = [x for x in inherited if x.superseded_at and x.superseded_at <= new.created_at]
     ended.sort(key=lambda row: row.first_hlc, reverse=True)
     names = tuple(dict.fromkeys((*new.corrects, *ids, *(x.id for x in ended[:MAX_INHERITED]))))
     await corrections.set_names(tx, successor, names)

@@ -15,7 +15,7 @@ from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge.entities import from_record, write
-from storage.text.calendar_dates import CalendarDate, end_moment, first_moment
+from storage.text.calendar_dates import CalendarDate, end_moment, first_moment, is_date
 
 SQL = load("claims")
 CLAIM = "semantic"
@@ -87,6 +87,19 @@ def start_of(holds_from: CalendarDate | None, created_at: datetime) -> datetime:
     if holds_from is None or first_moment(holds_from) <= created_at < end_moment(holds_from):
         return created_at
     return first_moment(holds_from)
+
+
+def period_tags(holds_from: CalendarDate | None, holds_until: CalendarDate | None) -> list[str]:
+    """A claim's dates as tags of its memory, which reach peers, exports and every kind of hit."""
+    dates = {"from": holds_from, "until": holds_until}
+    return [f"{word}:{date}" for word, date in dates.items() if date is not None]
+
+
+def period_in(tags: Sequence[str]) -> tuple[CalendarDate | None, CalendarDate | None]:
+    """The dates of `period_tags`."""
+    pairs = (tag.partition(":") for tag in reversed(tags))
+    dates = {word: date for word, _, date in pairs if is_date(date)}
+    return dates.get("from"), dates.get("until")
 
 
 async def add(tx: Tx, graph: int, rows: Collection[Claim]) -> None:

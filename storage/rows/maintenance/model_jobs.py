@@ -37,6 +37,8 @@ class Job(msgspec.Struct, frozen=True):
     """Characters of its text that are done."""
     is_repeat: bool
     """Whether its text has been read before, and has lost a fact since."""
+    ended_by: MemoryId | None
+    """What had replaced the facts that it has lost."""
     was_cut_off: bool
     """Whether the last answer about it was too long."""
 

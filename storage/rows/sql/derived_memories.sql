@@ -8,16 +8,19 @@ SELECT r.memory_id, r.source_id, r.is_quoted, :graph
 FROM unnest(:memory_id::bytea[], :source_id::bytea[], :is_quoted::boolean[]) AS r (memory_id, source_id, is_quoted);
 
 -- name: ending_with
--- The memories that stop being true with the given ones. A claim takes only summaries with it, since another fact that
--- has borrowed a name from it is still true.
+-- The memories that stop being true with the given ones: summaries, and the facts that quote a text. A fact that has only
+-- borrowed a name is still true, unless a release before 0.9 has ended it with its lender, or we cannot tell which it quotes.
 WITH RECURSIVE found AS (
-    SELECT d.memory_id FROM derived_memories d JOIN memories m ON m.id = d.memory_id
-    WHERE d.source_id = ANY (:ids::bytea[])
-      AND (m.type = 'summary' OR NOT EXISTS (SELECT FROM entity_attributes a WHERE a.id = d.source_id))
+    SELECT id AS memory_id, false AS is_derived FROM unnest(:ids::bytea[]) AS id
     UNION
-    SELECT d.memory_id FROM derived_memories d JOIN found f ON d.source_id = f.memory_id
+    SELECT d.memory_id::bytea, true FROM found f
+    CROSS JOIN LATERAL (SELECT * FROM derived_memories WHERE source_id = f.memory_id OFFSET 0) d
+    JOIN memories m ON m.id = d.memory_id JOIN memories s ON s.id = d.source_id
+    WHERE m.type = 'summary' OR (NOT EXISTS (SELECT FROM entity_attributes a WHERE a.id = s.id) AND (
+        d.is_quoted OR (m.superseded_by = s.superseded_by AND NOT m.replaced)
+        OR NOT EXISTS (SELECT FROM derived_memories other WHERE other.memory_id = m.id AND other.is_quoted)))
 )
-SELECT memory_id FROM found ORDER BY memory_id;
+SELECT memory_id FROM found WHERE is_derived ORDER BY memory_id;
 
 -- name: with_dependents
 -- Those of the claims that a summary or a link may end with: they have a source, or are one.
@@ -52,7 +55,8 @@ SELECT memory_id FROM found ORDER BY memory_id;
 
 -- name: recoverable_with
 -- Soft-deleted memories derived directly from the given ones, that went with a source.
--- All their sources must be live and not edited since, and a summary must not have a successor.
+-- All their sources must be live and not edited since, and a summary must not have a successor. Nor must a fact,
+-- which the language model may have found again in the text that it quotes.
 SELECT DISTINCT m.id FROM derived_memories d
 JOIN memories m ON m.id = d.memory_id AND m.deleted_cause = 'source'
 CROSS JOIN LATERAL (SELECT h.id FROM memory_history h WHERE h.memory_id = m.id AND h.event = 'deleted'
@@ -63,7 +67,11 @@ WHERE d.source_id = ANY (:ids::bytea[])
   AND NOT EXISTS (SELECT FROM derived_memories s JOIN memory_history h ON h.memory_id = s.source_id
                   WHERE s.memory_id = m.id AND h.id > deletion.id AND h.event = 'updated' AND h.old_content IS NOT NULL)
   AND CASE
-      WHEN m.type <> 'summary' THEN true
+      WHEN m.type <> 'summary' THEN NOT EXISTS (
+          SELECT FROM derived_memories own
+          JOIN derived_memories o ON o.source_id = own.source_id AND o.is_quoted
+          JOIN live_rows newer ON newer.id = o.memory_id AND newer.type = m.type AND newer.first_hlc > m.hlc
+          WHERE own.memory_id = m.id AND own.is_quoted AND own.source_id <> d.source_id)
       WHEN m.sequence IS NOT NULL THEN NOT EXISTS (  -- the summary of a session
           SELECT FROM derived_memories o JOIN live_rows newer ON newer.id = o.memory_id
           WHERE o.graph_id = d.graph_id AND newer.type = 'summary' AND newer.sequence = m.sequence)

@@ -20,9 +20,10 @@ UNION ALL
  ORDER BY created_at DESC, first_hlc DESC LIMIT :limit);
 
 -- name: facts_of_texts
--- The claims and assertions that quote the given texts, in any state.
+-- The claims and assertions that quote the given texts, in any state, unless they were lost with another text.
 SELECT d.source_id::bytea, m.content FROM derived_memories d JOIN memories m ON m.id = d.memory_id
-WHERE d.source_id = ANY (:ids::bytea[]) AND d.is_quoted AND m.type <> 'summary';
+WHERE d.source_id = ANY (:ids::bytea[]) AND d.is_quoted AND m.type <> 'summary'
+  AND coalesce(m.deleted_cause, '') NOT IN ('source', 'edit', 'expiry');
 
 -- name: claims
 -- The current claims of an entity.

@@ -62,20 +62,27 @@ WITH waiting AS MATERIALIZED (
 )
 SELECT w.id, w.kind, w.memory_id::bytea, w.attempts, coalesce((w.payload->>'timeouts')::integer, 0) AS timeouts,
        coalesce((w.payload->>'start')::integer, 0) AS start, w.payload ? 'is_repeat' AS is_repeat,
-       w.payload->>'cut_off_at' IS NOT NULL AS was_cut_off
+       decode(w.payload->>'ended_by', 'hex') AS ended_by, w.payload->>'cut_off_at' IS NOT NULL AS was_cut_off
 FROM waiting w JOIN due f ON (w.kind, w.agent_id, w.project_id, w.user_id, w.scope_label, w.sequence)
                              IS NOT DISTINCT FROM (f.kind, f.agent_id, f.project_id, f.user_id, f.scope_label, f.sequence)
 WHERE f.user_id IS NULL OR f.sequence IS NOT NULL OR f.next_of_user IS NULL OR w.place < f.next_of_user
 ORDER BY w.place LIMIT :limit;
 
 -- name: read_again
--- Queue the surviving texts of current facts that are lost with another of their sources.
+-- Queue the surviving texts of facts that are lost with another of their sources. If all of a text's lost facts had been
+-- replaced, `ended_by` names a successor, so that what is found again does not pass for current.
 INSERT INTO memory_jobs AS j (memory_id, agent_id, project_id, kind, payload, created_at)
-SELECT DISTINCT s.id, s.agent_id, s.project_id, 'extract', '{"is_repeat": true}'::jsonb, s.updated_at
+SELECT s.id, s.agent_id, s.project_id, 'extract',
+       jsonb_build_object('is_repeat', true, 'ended_by', CASE WHEN bool_and(successor.id IS NOT NULL)
+                                                         THEN min(encode(successor.id, 'hex')) END),
+       s.updated_at
 FROM derived_memories d
-JOIN live_rows fact ON fact.id = d.memory_id AND fact.superseded_by IS NULL AND fact.type <> 'summary'
+JOIN live_rows fact ON fact.id = d.memory_id AND fact.type <> 'summary'
 JOIN live_rows s ON s.id = d.source_id AND s.agent_id = fact.agent_id AND s.source_type IS DISTINCT FROM 'ontology'
-WHERE d.memory_id = ANY (:lost::bytea[]) AND d.source_id <> ALL (:gone::bytea[])
+                AND s.superseded_by IS NULL
+LEFT JOIN live_rows successor ON successor.id = fact.superseded_by AND successor.id <> ALL (:lost::bytea[] || :gone::bytea[])
+WHERE d.memory_id = ANY (:lost::bytea[]) AND d.source_id <> ALL (:gone::bytea[]) AND (d.is_quoted OR fact.superseded_by IS NULL)
+GROUP BY s.id, s.agent_id, s.project_id, s.updated_at
 ON CONFLICT (memory_id, kind) DO UPDATE
 SET status = 'pending', payload = j.payload - 'start' - 'timeouts' || excluded.payload, attempts = 0, completed_at = NULL,
     failed_at = NULL

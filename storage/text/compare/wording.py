@@ -37,6 +37,7 @@ WITHOUT_TOPIC: Final = frozenset(
     for form in (word, stem(word, ENGLISH), *main_stems(word, MAX_STEMS))
 )
 _CHANGES: Final = " ".join(each.changes for each in LANGUAGES)
+_PAST_TENSE: Final = " ".join(each.past_tense for each in LANGUAGES)
 _NUMBER: Final = re.compile(r"\d+")
 _INNER_WORD: Final = re.compile(r"(?<=[^.!?] )[^\W\d_]{2,}")
 
@@ -111,7 +112,17 @@ def may_end_something(text: str) -> bool:
 
 
 @verdict_cache
-def say_the_same(one: str, other: str, /) -> bool:
-    """Whether two statements differ only in their function words, and neither negates the other."""
-    is_alike = {*main_stems(one, MAX_STEMS)} == {*main_stems(other, MAX_STEMS)}
-    return is_alike and content_words(one) == content_words(other)
+def restates(new: str, old: str, /) -> bool:
+    """Whether a statement says all that an old one does, and at most adds a detail.
+
+    "lives in the south of Leipzig" restates "lives in Leipzig". Another name or number, a negation,
+    a word of change or the past tense would make it a new value.
+    """
+    if not {*main_stems(old, MAX_STEMS)} <= {*main_stems(new, MAX_STEMS)}:
+        return False
+    signs = (capitalised_words, numbers_in, may_end_something, reports_change, _is_past)
+    return all(sign(new) == sign(old) for sign in signs)
+
+
+def _is_past(text: str) -> bool:
+    return has_phrase(_PAST_TENSE, words_of(text))

@@ -118,6 +118,50 @@ async def test_a_plan_that_is_called_off_or_postponed_ends_nothing(edge, chat, t
         assert await current_claims(edge) == [text]
 
 
+async def test_a_plan_that_was_called_off_long_ago_has_ended_nothing(edge, chat):
+    await note(edge, chat, "2026-01-12", LEIPZIG["quote"], LEIPZIG)
+    plan = fact(
+        "We move to Berlin on 1 May", "city", "The user moves to Berlin.", date="2026-05-01"
+    )
+    await note(edge, chat, "2026-02-01", plan["quote"], plan | {"replaces": "Leipzig"})
+    text = "The move to Berlin is off"
+    await note(edge, chat, "2026-03-01", text, fact(text, "city", text, replaces="Berlin"))
+    assert await current_claims(edge) == [text, LEIPZIG["value"]]
+
+
+@pytest.mark.parametrize(
+    ("text", "date", "has_moved"),
+    [
+        ("We will move to Berlin later this year", "2026", False),
+        ("Wir ziehen Ende Juli nach Berlin", "2026-07", False),
+        ("We move to Berlin next year", "2027", False),
+        ("We moved to Berlin this month", "2026-07", True),
+    ],
+)
+async def test_a_plan_without_a_sure_start_ends_nothing(edge, chat, text, date, has_moved):
+    await note(edge, chat, "2026-01-12", LEIPZIG["quote"], LEIPZIG)
+    claim = fact(text, "city", text, date=date, replaces="Leipzig")
+    await note(edge, chat, "2026-07-10", text, claim)
+    edge.world.pass_time(days=200)
+    await settle(edge)
+    assert await current_claims(edge) == ([text] if has_moved else [LEIPZIG["value"], text])
+
+
+async def test_the_old_value_outlasts_a_temporary_one(edge, chat):
+    await note(edge, chat, "2026-01-12", LEIPZIG["quote"], LEIPZIG)
+    text = "I am living in Lisbon until 30 June"
+    await note(edge, chat, "2026-03-01", text, fact(text, "city", text, until="2026-06-30"))
+    assert await current_claims(edge) == [LEIPZIG["value"]]
+
+
+async def test_a_claim_without_its_graph_keeps_its_dates(edge, chat):
+    """A peer and an import get only the memory."""
+    await note(edge, chat, "2026-07-01", PLAN["quote"], PLAN)
+    await edge.world.change("DELETE FROM entity_attributes")
+    await edge.world.change("DELETE FROM derived_memories")
+    assert "The user moves to Berlin. [from 2026-10]" in await context_of(edge, "Berlin")
+
+
 async def test_what_is_over_does_not_replace_the_present(edge, chat):
     await note(edge, chat, "2026-01-12", LEIPZIG["quote"], LEIPZIG)
     text = "Until 2019 I lived in Rome"

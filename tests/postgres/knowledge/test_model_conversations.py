@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from erasure import driver
+from node.memory.agent_removal import remove_agent
 from storage.model import ReadPolicy
 from tests.support.chat_server import ChatServer, Choice, chat
 from tests.support.memory_calls import post
@@ -245,6 +246,16 @@ async def test_a_fact_is_erased_with_a_colleagues_turn(edge, chat, way, is_appli
         await tick(edge)
         assert chat.prompts[-1].count("\n") == 0
         assert len(chat.requests) == 3
+
+
+async def test_a_fact_becomes_private_when_the_colleague_is_removed(edge, chat):
+    await run(edge, chat)
+    context = edge.world.context
+    await remove_agent(context, context.agents.resolve("analyst"), purge=False)
+    assert (
+        await edge.world.value("SELECT visibility FROM memories WHERE type = 'semantic'")
+        == "private"
+    )
 
 
 async def test_a_fact_is_hidden_and_recovered_with_a_colleagues_turn(edge, chat):

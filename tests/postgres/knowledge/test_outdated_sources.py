@@ -218,6 +218,72 @@ async def test_a_fact_that_borrowed_a_name_outlives_the_claim_that_lent_it(edge,
     assert await current_claims(edge) == [baby["value"], ulm["value"]]
 
 
+async def test_replacing_a_text_spares_the_facts_that_only_borrowed_a_name(edge, chat):
+    sister = fact("My sister Ines lives in Kiel", "sister", "The user's sister is Ines.")
+    allergy = fact("My sister is allergic to nuts", "allergy", "Ines is allergic to nuts.")
+    lender = await note(edge, chat, "2026-01-12", sister["quote"], sister)
+    await note(edge, chat, "2026-02-12", allergy["quote"], allergy | {"entity": "Ines"})
+    await store(edge, "My sister Ines lives in Bonn", user_id="ann", replaces=[lender])
+    assert await current_claims(edge) == [allergy["value"]]
+    assert "outdated" not in await context_of(edge, "What is my sister allergic to?")
+
+
+FIFTY = fact("I take 50 mg of sertraline", "medication", "The user takes 50 mg of sertraline.")
+HUNDRED = fact("I now take 100 mg", "medication", "The user takes 100 mg of sertraline.")
+AGAIN = HUNDRED | {"value": "The user takes 100 mg."}
+
+
+async def raise_the_dose(edge, chat):
+    """Returns the id of the first note, which has lent the name of the drug to the second."""
+    lender = await note(edge, chat, "2026-01-12", FIFTY["quote"], FIFTY)
+    await note(edge, chat, "2026-03-12", HUNDRED["quote"], HUNDRED)
+    return lender
+
+
+async def test_a_text_is_read_again_when_its_lender_is_deleted(edge, chat):
+    lender = await raise_the_dose(edge, chat)
+    await post(edge, "memory/delete", id=lender, user_id="ann")
+    chat.script.append({"claims": [AGAIN]})
+    await tick(edge)
+    assert await current_claims(edge) == [AGAIN["value"]]
+    await post(edge, "memory/recover", id=lender, user_id="ann")
+    assert HUNDRED["value"] not in await current_claims(edge)
+    assert AGAIN["value"] in await current_claims(edge)
+
+
+async def test_an_outdated_text_stays_so_when_its_lender_is_forgotten(edge, chat):
+    lender = await raise_the_dose(edge, chat)
+    stop = fact(
+        "I stopped sertraline", "medication", "The user stopped sertraline.", replaces="100"
+    )
+    await note(edge, chat, "2026-06-12", stop["quote"], stop)
+    await post(edge, "memory/forget", id=lender, user_id="ann")
+    chat.script.append({"claims": [AGAIN]})
+    await tick(edge)
+    assert await current_claims(edge) == [stop["value"]]
+    assert f"medication] {HUNDRED['quote']}" in await context_of(edge, "Do I take 100 mg?")
+
+
+async def test_an_added_detail_outdates_nothing(edge, chat):
+    await note(edge, chat, "2026-01-12", OLD, LEIPZIG)
+    text = "I live in the south of Leipzig."
+    await note(
+        edge, chat, "2026-03-01", text, fact(text, "city", text.replace("I live", "The user lives"))
+    )
+    assert "outdated" not in await context_of(edge, "Where do I live?")
+
+
+async def test_an_announced_end_leaves_the_fact_and_its_link_until_then(edge, chat):
+    await note(edge, chat, "2026-01-12", OLD, LEIPZIG, links=[link(OLD, "lives_in", "Leipzig")])
+    text = "I live in Leipzig until 31 October."
+    limited = fact(text, "city", "The user lives in Leipzig until 31 October.", until="2026-10-31")
+    await note(edge, chat, "2026-07-01", text, limited)
+    assert await links(edge) == ["Leipzig"]
+    assert "since" not in await context_of(edge, "Where do I live?")
+    edge.world.pass_time(days=100)
+    assert f"[over since 2026-11-01: city] {OLD}" in await context_of(edge, "Where do I live?")
+
+
 DRUG = fact("The doctor gave me ibuprofen", "medication", "The doctor gave the user ibuprofen.")
 
 

@@ -91,6 +91,8 @@ def supported_facts(
         numbered = enumerate(answer[kind], 1)
         traced = (_candidate(kind, item, at, passages, known, slots) for at, item in numbered)
         candidates = [each for each in traced if each is not None]
+        if kind == "claims":  # the successor of the old boss is the new one, not "Marcus has left"
+            candidates.sort(key=lambda each: slots.reaches_other_slots(each.item))
         candidates.sort(key=lambda each: passages.index(each.quote.passage))
         kept += [x for x in candidates if x.is_supported or _can_be_quoted(x, candidates)]
     found: dict[str, SourcedFact] = {}

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 from typing import Final, NamedTuple
 
-from storage.model import to_ms
+from storage.model import EPOCH, to_ms
 from storage.text.calendar_dates import (
     DAY_CHARS,
     MONTH_CHARS,
@@ -29,6 +29,7 @@ from storage.text.calendar_dates import (
     names_a_time,
     without_mentions,
 )
+from storage.text.compare.wording import numbers_in
 from storage.text.dates import FOREVER, Mention, Period, find_periods
 from storage.text.languages import has_phrase, words_of
 
@@ -55,7 +56,10 @@ class TimeWords(NamedTuple):
             return True
         if not mentions and self.is_pointed_out:
             return True
-        return names_a_time(without_mentions(self.text, mentions))
+        rest = without_mentions(self.text, mentions)
+        day = (EPOCH + timedelta(milliseconds=max(period.start_ms, 0))).day
+        has_day = bool(mentions) and str(day) in numbers_in(rest)  # "on 2 May, back on the 17th"
+        return has_day or names_a_time(rest)
 
     def readings(self, mentions: Sequence[Mention]) -> Iterator[Period]:
         """What the mentions can mean, looking back or ahead."""

@@ -51,7 +51,7 @@ def _newest(
 ) -> MemoryId | None:
     """The current value that a claim has led to, if there is one."""
     for _ in versions:
-        if claim_id not in versions:
+        if claim_id is None or claim_id not in versions:
             break
         if (successor := versions[claim_id].memory.superseded_by) is None:
             return claim_id

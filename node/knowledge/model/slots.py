@@ -107,6 +107,11 @@ class Slots:
         named = [self._known[label] for label in _labels(item) if label in self._known]
         return named or self._in_slot(item)
 
+    def reaches_other_slots(self, item: Mapping[str, str]) -> bool:
+        """Whether an item says that it replaces a known claim of another slot."""
+        own = self._in_slot(item)
+        return any(each not in own for each in self.meant_by(item))
+
     def place(self, claim: NewClaim) -> Placement:
         """Decide on the slot of a claim, and on what it ends."""
         item = claim.item

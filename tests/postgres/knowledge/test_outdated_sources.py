@@ -200,6 +200,16 @@ async def test_two_claims_that_end_the_same_one_do_not_end_each_other(edge, chat
     assert await current_claims(edge) == sorted(each["value"] for each in new)
 
 
+async def test_the_successor_is_the_claim_with_the_same_key(edge, chat):
+    old = fact("My boss is Marcus", "manager", "The user's boss is Marcus.")
+    await note(edge, chat, "2026-05-14", old["quote"], old)
+    text = "Marcus left for Seattle, I report to Annika now"
+    left = fact("Marcus left for Seattle", "job", "Marcus left for Seattle.", entity="Marcus")
+    new = fact("I report to Annika", "manager", "The user reports to Annika.")
+    await note(edge, chat, "2026-07-01", text, *(x | {"replaces": "boss"} for x in (left, new)))
+    assert (await hits(edge, "Who is my boss?"))[0]["content"] == new["value"]
+
+
 async def test_a_claim_can_end_an_earlier_one_of_the_same_answer(edge, chat):
     said = ["I am allergic to hazelnuts.", "Noted.", "Sorry, it is walnuts, not hazelnuts."]
     first = fact(said[0], "allergy", "The user is allergic to hazelnuts.", values="many")

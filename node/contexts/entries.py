@@ -93,6 +93,7 @@ class Entries(msgspec.Struct, frozen=True):
         label = path or details.who
         verdict = self.verdicts.get(memory.id, NO_VERDICT)
         dated = verdict.dated
+        is_claim = memory.type == CLAIM and details.source_type in DERIVED
         said_at = time_of(memory) if dated is None or dated.source_id is None else dated.said_at
         if memory.type == SUMMARY or details.source_type == sessions.SUMMARY:
             label = label or ("summary" if details.source_type in DERIVED else None)
@@ -117,9 +118,7 @@ class Entries(msgspec.Struct, frozen=True):
             conversation=conversation,
             recurrences=self.recurrences.get(memory.id, 1),
             endings=verdict.endings,
-            period=_period_of(memory, said_at)
-            if memory.type == CLAIM and details.source_type in DERIVED
-            else "",
+            period=_period_of(memory, said_at) if is_claim else "",
         )
 
     def of_summary(

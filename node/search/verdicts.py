@@ -184,9 +184,8 @@ class _Judge:
         if newest.source_id == stated.source_id:  # "I used to live in Rome, and now in Graz"
             return None
         at = next(at for at, x in enumerate(chain) if not _continues(x, claim))
-        return Ending(
-            stated.claim_id, fact, _replaced_since(*chain[at - 1 : at + 1]), topics, newest
-        )
+        since = _replaced_since(chain[at - 1], chain[at])
+        return Ending(stated.claim_id, fact, since, topics, newest)
 
     def _chain(self, claim: Version) -> list[Version]:
         chain = [claim]
@@ -239,9 +238,9 @@ def _replaced_since(old: Version, new: Version) -> CalendarDate:
     """The date that the successor gives for the change, if that lies between the two statements."""
     replaced_at = old.memory.superseded_at or new.said_at
     latest = max(replaced_at, new.said_at)
-    for date in filter(None, (new.holds_until, new.holds_from)):
-        is_after_old = end_moment(date) > old.said_at
-        has_come = end_moment(date) <= latest if date == new.holds_until else True
-        if is_after_old and has_come and first_moment(date) <= latest:
-            return date
+    start, until = new.holds_from, new.holds_until
+    if until is not None and old.said_at < end_moment(until) <= latest:  # "I took it until May"
+        return until
+    if start is not None and old.said_at < end_moment(start) and first_moment(start) <= latest:
+        return start
     return day_of(replaced_at)

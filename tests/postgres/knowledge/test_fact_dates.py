@@ -53,7 +53,7 @@ async def stored_claim(edge):
             ...,
         ),
         ("Вчера я упал", "вчера упал", {"date": "2026-05-28", "when": "Вчера"}, "", ...),
-        ("Parto il 2 giugno e torno il 17", "torna", {"date": "2026-06-17"}, "", ...),
+        ("Parto il 2 giugno e torno il 17", "torno il 17", {"date": "2026-06-17"}, "", ...),
         ("I fell yesterday", "fell", {"date": "2026-05-02"}, "", None),
         ("I fell badly", "fell", {"date": "2019-05-05"}, "", None),
         ("I fell yesterday", "fell", {"date": "2026-02-31"}, "", None),

@@ -207,7 +207,8 @@ async def test_the_successor_is_the_claim_with_the_same_key(edge, chat):
     left = fact("Marcus left for Seattle", "job", "Marcus left for Seattle.", entity="Marcus")
     new = fact("I report to Annika", "manager", "The user reports to Annika.")
     await note(edge, chat, "2026-07-01", text, *(x | {"replaces": "boss"} for x in (left, new)))
-    assert (await hits(edge, "Who is my boss?"))[0]["content"] == new["value"]
+    successor = "SELECT n.content FROM claims o JOIN claims n ON n.id = o.superseded_by"
+    assert await edge.world.value(successor) == new["value"]
 
 
 async def test_a_claim_can_end_an_earlier_one_of_the_same_answer(edge, chat):

@@ -108,6 +108,7 @@ def _says_nothing(passage: Passage, before: Passage | None) -> bool:
         if question is None or not is_own_words(passage.memory):
             return True
         return is_pleasantry(before.text[slice(*question)]) or not _ANSWERS & {*words_of(text)}
-    is_reply = not is_own_words(passage.memory) and is_pleasantry(before.text)
+    follows_user = is_own_words(before.memory) and not is_own_words(passage.memory)
+    is_reply = follows_user and is_pleasantry(before.text)
     has_particulars = bool(numbers_in(text) or capitalised_words(text))
     return is_reply and len(text) <= MAX_WHOLE_CHARS and not has_particulars

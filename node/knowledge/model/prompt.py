@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from difflib import SequenceMatcher
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -37,6 +38,10 @@ _QUOTE_MARKS: Final = "\"'\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb\u300c\u300d
 _AROUND_QUOTE: Final = f"{_QUOTE_MARKS} .\u2026\u3002"
 SHORT_QUOTE: Final = 8
 """Characters below which a quote could be part of another word by chance."""
+WORDS_AROUND_TYPO: Final = 4
+"""Only a quote with at least so many words may have a corrected typo."""
+TYPO_SIMILARITY: Final = 0.8
+_WORD: Final = re.compile(r"\w+")
 
 
 class Task(msgspec.Struct, frozen=True):
@@ -110,8 +115,8 @@ def known_label(number: int) -> str:
 def find_quote(quote: str, text: str) -> str | None:
     """The passage of a text that a model quoted, as the text has it.
 
-    Case, white space, apostrophes and quotation marks may differ, but no word. A short quote must
-    be the whole text, or whole words that say something.
+    Case, white space, apostrophes and quotation marks may differ, and the spelling of one word of
+    a longer quote. A short quote must be the whole text, or whole words that say something.
     """
     quote = quote.strip(_AROUND_QUOTE)
     words = re.sub(f"[{_QUOTE_MARKS}]", "", quote).split()
@@ -124,7 +129,28 @@ def find_quote(quote: str, text: str) -> str | None:
         is_whole_text = found[0] == text.strip(_AROUND_QUOTE)
         if len(quote) >= SHORT_QUOTE or is_whole_text or _are_telling_words(found):
             return found[0]
+    return _with_corrected_typo(quote, text)
+
+
+def _with_corrected_typo(quote: str, text: str) -> str | None:
+    """The passage that has a quote's words except for one typo, which models correct unasked."""
+    wanted = _WORD.findall(quote.lower())
+    if len(wanted) < WORDS_AROUND_TYPO:
+        return None
+    words = [*_WORD.finditer(text)]
+    spellings = [each[0].lower() for each in words]
+    for start in range(len(words) - len(wanted) + 1):
+        end = start + len(wanted)
+        different = [x for x in zip(wanted, spellings[start:end], strict=True) if x[0] != x[1]]
+        if len(different) == 1 and _is_typo(*different[0]):
+            return text[words[start].start() : words[end - 1].end()]
     return None
+
+
+def _is_typo(corrected: str, written: str) -> bool:
+    if not (corrected.isalpha() and written.isalpha()) or abs(len(corrected) - len(written)) > 1:
+        return False
+    return SequenceMatcher(None, corrected, written).ratio() >= TYPO_SIMILARITY
 
 
 def _are_telling_words(found: re.Match[str]) -> bool:

@@ -116,6 +116,14 @@ async def test_pleasantries_cost_no_call_but_a_yes_does(edge, chat):
     assert await current_claims(edge) == ["The user is a vegan."]
 
 
+async def test_a_short_finding_after_an_agents_ok_is_read(edge, chat):
+    await turn_on(edge, chat, profiles=True)
+    said = [{"role": "assistant", "content": x} for x in ("ok", "the cache breaks the build")]
+    await call(edge, "append", session="run", messages=said, user_id="ann")
+    await tick(edge)
+    assert "the cache breaks the build" in chat.prompts[-1]
+
+
 async def test_after_an_answer_that_was_too_long_fewer_turns_share_a_request(edge, chat):
     await turn_on(edge, chat, profiles=True)
     await say(edge, *(f"Fact number {number}." for number in range(20)))

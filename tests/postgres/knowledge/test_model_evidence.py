@@ -108,6 +108,23 @@ async def test_an_unrelated_quote_ends_a_value_only_if_it_reports_a_change(
     assert await current_claims(edge) == ([text] if replaces else [GRAZ["value"], text])
 
 
+@pytest.mark.parametrize(
+    ("quote", "is_kept"),
+    [
+        ("she's upping my levo to 75 starting tomorrow", True),
+        ("she's upping my levo to 85 starting tomorow", False),
+        ("she's cutting my levo to 75 starting tomorow", False),
+    ],
+)
+async def test_a_quote_may_correct_a_typo_but_nothing_else(
+    edge: Edge, chat: ChatServer, quote: str, is_kept: bool
+) -> None:
+    await turn_on(edge, chat, profiles=True)
+    dose = fact(quote, "dose", "The user's levo is upped to 75.")
+    await tell(edge, chat, "TSH is high. she's upping my levo to 75 starting tomorow.", dose)
+    assert await current_claims(edge) == [dose["value"]] * is_kept
+
+
 async def test_a_name_is_found_in_another_grammatical_case(edge: Edge, chat: ChatServer) -> None:
     await turn_on(edge, chat, profiles=True)
     await tell(edge, chat, "Марине 9 лет", fact("Марине 9 лет", "age", "9 лет", entity="Марина"))

@@ -51,13 +51,22 @@ class OutageGuard:
 
     def call(self, work: Callable[[], T], loss: str) -> T | None:
         """The result of calls of a blocking client."""
+        try:
+            return self.required(work)
+        except ClientError as error:
+            if not _is_outage(error):
+                raise
+            self._report(error, loss)
+            return None
+
+    def required(self, work: Callable[[], T]) -> T:
+        """Like `call`, but raises during an outage, for a caller that reports every error."""
         node = _state_of(self._destination)
         if node.outage is not None:
             probe, wait_s = node.probe(self._destination)
             wait([probe], wait_s)
         if outage := node.outage:
-            self._report(NodeUnavailable(outage), loss)
-            return None
+            raise NodeUnavailable(outage)
         checks = node.checks(self._destination)
         with setting(RETRY_LIMIT_S, RETRY_S):
             running = in_thread(work)
@@ -66,11 +75,9 @@ class OutageGuard:
                 next(checks)
             return running.result()
         except ClientError as error:
-            if not _is_outage(error):
-                raise
-            node.outage = str(error)
-            self._report(error, loss)
-            return None
+            if _is_outage(error):
+                node.outage = str(error)
+            raise
 
     async def acall(self, work: Callable[[], Awaitable[T]], loss: str) -> T | None:
         """The result of calls of an awaitable client."""

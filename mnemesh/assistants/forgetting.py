@@ -35,6 +35,25 @@ _REPLY = (
 _FORGET = r"forg[eo]t|verg[ei]ss|oubli|olvid|dimentic|esque[cç]|забу|забы|忘"
 _REMOVE = r"delet|remov|eras|lösch|supprim|borr|elimin|удал|删|削除"
 _OF_MEMORY = rf"\byour memory|\bmemories|(?:{_REMOVE}|drop).{{0,30}}\b(?:note|memory|fact)s?\b"
+REMOVAL = f"{_FORGET}|{_REMOVE}"
+"""A word for forgetting or deleting."""
+
+_SENTENCE_START = r"(?:^|[.!?,;:¿¡\n] *)"
+_LEAD_IN = (
+    r"(?:(?:please|pls|just|now|also|and|ok|okay|actually|(?:can|could|would|will) you"
+    r"|i (?:want|need) you to|i(?:'d|’d| would) like you to|bitte|por favor|per favore) )*"
+)
+_COMMANDS = (
+    r"forget (?:that \w|what\b|where\b|everything\b|the fact\b|(?:all )?(?:about )?(?:my|me)\b)",
+    r"(?:delete|remove|erase|wipe)\b[^.\n]{0,80}(?:from your memory|you (?:know|remember) about)",
+    r"vergiss(?: bitte)?,? (?:dass|was|wo|alles|mein)(?![^.\n]*\bnicht(?:[.!]|$))",
+    r"oubliez? (?:que|ce que|tout|mon|ma|mes)\b",
+    r"(?:olvida|olvide) (?:que|lo que|todo|mis?)\b",
+    r"dimentica (?:che|quello|tutto|(?:il|la) mi[oa])\b",
+    r"(?:esquece|esqueça) (?:que|o que|tudo|(?:o )?meu|(?:a )?minha)\b",
+)
+REQUEST = f"{_SENTENCE_START}{_LEAD_IN}(?:{'|'.join(_COMMANDS)})"
+"""A sentence that tells the assistant to forget; "Don't forget my allergy" is none."""
 
 
 def forgets(step: Step) -> bool:
@@ -63,12 +82,17 @@ def speaks_of_forgetting(text: str) -> bool:
     return re.search(f"{_FORGET}|{_OF_MEMORY}", text.lower()) is not None
 
 
+def asks_to_forget(text: str) -> bool:
+    """Whether a person's message is such a request, whatever the assistant then does."""
+    return re.search(REQUEST, text.lower()) is not None
+
+
 def asks_for_consent(answer: str, *, was_asked_to_forget: bool) -> bool:
     """Whether an assistant's answer ends with a question that it asks before it forgets."""
     end = answer[-300:].lower()
     if not any(mark in end for mark in ("?", "？", "confirm")):
         return False
-    return was_asked_to_forget or re.search(f"{_FORGET}|{_REMOVE}", end) is not None
+    return was_asked_to_forget or re.search(REMOVAL, end) is not None
 
 
 def is_consent(prompt: str, *, was_asked_to_forget: bool) -> bool:

@@ -1,0 +1,105 @@
+"""One conversation in Hermes: whose it is, and which of its turns are stored."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from mnemesh.adapters.common import turn_of
+from mnemesh.adapters.hosts.hermes_texts import is_compacted, own_words
+from mnemesh.adapters.hosts.memory import HostMemory
+from mnemesh.adapters.hosts.settings import HermesSettings
+from mnemesh.adapters.hosts.tool_calls import ToolCalls
+from mnemesh.adapters.hosts.tools import FORGET
+from mnemesh.assistants.forgetting import asks_to_forget
+
+OWNERS_PLATFORMS: Final = ("cli", "tui", "desktop", "acp")
+MACHINES: Final = ("webhook", "msgraph_webhook", "homeassistant", "raft")
+"""Platforms whose senders are programs."""
+
+
+class Sender(NamedTuple):
+    """The user for whom memories are stored. In a group that is the group, and a member speaks."""
+
+    user_id: str
+    speaker: str | None = None
+
+
+def sender_of(about: Mapping[str, Any], settings: HermesSettings) -> Sender | None:
+    """Who talks in a session with these details; None if it gets no memory."""
+    platform = about.get("platform")
+    is_job = about.get("agent_context", "primary") != "primary" or os.getenv("HERMES_KANBAN_TASK")
+    if is_job or platform in MACHINES:
+        return None
+    if not about.get("user_id"):
+        return Sender(settings.owner) if platform in OWNERS_PLATFORMS else None
+    person = f"{platform}:{about['user_id']}"
+    if about.get("chat_type") == "dm" or platform in OWNERS_PLATFORMS:
+        return Sender(person)
+    if settings.groups and about.get("chat_id"):
+        return Sender(f"{platform}:group:{about['chat_id']}", speaker=person)
+    return None
+
+
+class _Turn(msgspec.Struct):
+    message: str
+    """As Hermes announces it: with the text of a skill, or empty if it has a picture."""
+    words: str = ""
+    has_forgotten: bool = False
+
+
+class Chat:
+    """Hermes finishes a turn in a thread of its own, perhaps after the next turn has begun."""
+
+    def __init__(self, memory: HostMemory, sender: Sender, *, may_share: bool) -> None:
+        self._memory = memory
+        self._sender = sender
+        self._may_share = may_share
+        self._lock = threading.Lock()
+        self._unfinished: list[_Turn] = []
+        self._current = _Turn("")
+
+    def begin_turn(self, message: str) -> None:
+        self._current = _Turn(message)
+        with self._lock:
+            self._unfinished.append(self._current)
+
+    def context(self, session: str, message: str, history: list[str]) -> str:
+        words = self._current.words = own_words(message)
+        if not words:
+            return ""
+        return self._memory.context(
+            self._sender.user_id, session, words, history=history, own_turns=is_compacted(history)
+        )
+
+    def call_tool(self, session: str, name: str, arguments: Mapping[str, Any]) -> str:
+        """Raises ClientError."""
+        turn = self._current
+        if name == FORGET:
+            turn.has_forgotten = True  # even if the call fails, the request names the fact
+        calls = ToolCalls(self._memory, self._sender.user_id, session, turn.words, self._may_share)
+        return calls.run(name, arguments)
+
+    def finish_turn(self, session: str, message: str, answer: str) -> None:
+        """Store an exchange, after the messages whose turns a later message has interrupted."""
+        turns = self._take_turns_up_to(message)
+        words = own_words(message)
+        said = [*filter(None, dict.fromkeys([*(turn.words for turn in turns), words]))]
+        if not said or any(turn.has_forgotten for turn in turns) or any(map(asks_to_forget, said)):
+            return
+        messages = [turn_of("user", each, self._sender.speaker) for each in said]
+        if words:
+            messages.append(turn_of("assistant", answer))
+        self._memory.store(self._sender.user_id, session, messages)
+
+    def _take_turns_up_to(self, message: str) -> list[_Turn]:
+        with self._lock:
+            turns = self._unfinished
+            matching = (count for count, turn in enumerate(turns, 1) if message in turn.message)
+            count = next(matching, len(turns))
+            self._unfinished = turns[count:]
+        return turns[:count]

@@ -1,0 +1,94 @@
+"""The memory of one agent of a host. Nothing that goes wrong with the node fails a reply."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TypeVar
+
+from mnemesh.adapters.common import query_of, session_key, warn
+from mnemesh.adapters.hosts.repeats import keys_of_known_parts
+from mnemesh.adapters.hosts.settings import Settings
+from mnemesh.adapters.outages import OutageGuard
+from mnemesh.client import BlockingClient, ClientError
+from mnemesh.client.conversations import without_user
+
+T = TypeVar("T")
+
+
+class HostMemory:
+    """Acts as the agent `agent` of the operator's project, or of one named after the `host`.
+
+    It creates both at the first call, since the host may start before the node.
+    """
+
+    def __init__(self, settings: Settings, *, host: str, agent: str) -> None:
+        self.visibility = settings.visibility
+        self.max_tokens = settings.max_tokens
+        self._project_name = settings.project or host
+        self._agent_name = agent
+        self._node = BlockingClient(
+            settings.address,
+            token=settings.token,
+            fingerprint=settings.fingerprint,
+            require_user=True,
+        )
+        self._guard = OutageGuard(self._node, strict=True)
+        self._agent: BlockingClient | None = None
+
+    def call(self, user_id: str | None, work: Callable[[BlockingClient], T]) -> T:
+        """Run `work` with the client for a user, or for nobody. Raises ClientError."""
+
+        def run() -> T:
+            with without_user():
+                agent = self._agent or self._node.project(self._project_name).agent(
+                    self._agent_name
+                )
+                self._agent = agent
+                return work(agent if user_id is None else agent.for_user(user_id))
+
+        try:
+            return self._guard.required(run)
+        except ClientError:
+            self._agent = None  # it may have been erased, or be missing from a restored backup
+            raise
+
+    def context(
+        self, user_id: str, session: str, prompt: str, *, history: Sequence[str], own_turns: bool
+    ) -> str:
+        """The context for a prompt, without what the model has in the texts of its `history`."""
+
+        def read(user: BlockingClient) -> str:
+            ask = partial(
+                user.context,
+                query_of(prompt),
+                self.max_tokens,
+                session=session_key(session),
+                own_turns=own_turns,
+            )
+            found = ask()
+            known = keys_of_known_parts(found.parts, history)
+            if len(known) == len(found.parts):
+                return ""
+            return ask(exclude=known).text if known else found.text
+
+        try:
+            return self.call(user_id, read)
+        except ClientError as error:
+            warn(f"a prompt got no context ({error})")
+            return ""
+
+    def store(self, user_id: str, session: str, turns: Sequence[dict[str, str]]) -> None:
+        """Add turns to a session, without credentials and private text."""
+
+        def append(user: BlockingClient) -> None:
+            key = session_key(session)
+            user.append_turns(key, turns, only_new=True, scrub=True, visibility=self.visibility)
+
+        try:
+            self.call(user_id, append)
+        except ClientError as error:
+            warn(f"an exchange was not stored ({error})")
+
+    def close(self) -> None:
+        self._node.close()

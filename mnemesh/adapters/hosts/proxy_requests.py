@@ -1,0 +1,102 @@
+"""Reads a request to a gateway, in the form of Chat Completions, Responses or Messages."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from mnemesh.client.chat import TOOL, plain_messages
+
+_WITH_SOURCES: Final = re.compile(
+    r"### Task:\nRespond to the user query using the provided context.*</context>", re.DOTALL
+)
+_WITH_FILES: Final = re.compile(r"<attached_files>.*?</attached_files>", re.DOTALL)
+_CODE_INTERPRETER: Final = "\n#### Code Interpreter\n"
+"""Open WebUI puts these three around a person's message."""
+_TASK: Final = re.compile(
+    r"### Task:\n|Your task is to reflect the speaker's|You have been provided with a set of resp"
+    r"|Available Tools: \["
+)
+"""The beginnings of Open WebUI's requests for titles, tags, queries and the like."""
+_TITLE: Final = re.compile(
+    r"\b(?:generate|create|write|provide|produce)\b[^.\n]{0,80}\btitle\b[^.\n]{0,80}"
+    r"\b(?:this|the|following|above) (?:conversation|chat)\b"
+    r"|\bsumm(?:ari[sz]e| up) (?:this|the) (?:conversation|chat)\b[^.\n]{0,80}\btitle\b",
+    re.IGNORECASE,
+)
+"""How other chat programs ask for a title."""
+_INSTRUCTION_CHARS: Final = 400
+"""A program's instruction comes before the conversation that it quotes."""
+
+
+class ProxyRequest:
+    """A conversation that ends with a user's message, or with the tool calls that answer one.
+
+    Raises ValueError for a message that cannot be read.
+    """
+
+    def __init__(self, items: Sequence[Any] | str) -> None:
+        self._items = [{"role": "user", "content": items}] if isinstance(items, str) else [*items]
+        self._messages = [plain_messages(item) for item in self._items]
+        self._prompt_at = next(filter(self._is_prompt, reversed(range(len(self._items)))), None)
+
+    def _is_prompt(self, index: int) -> bool:
+        """Tools' results also come as a user's message, and so do the pictures that follow them."""
+        roles = {each["role"] for each in self._messages[index]}
+        follows_tool = index > 0 and self._messages[index - 1][-1]["role"] == TOOL
+        has_parts = not isinstance(self._items[index].get("content"), str)
+        return "user" in roles and TOOL not in roles and not (follows_tool and has_parts)
+
+    @property
+    def is_first_step(self) -> bool:
+        """Whether no tool has run since the user's message."""
+        if self._prompt_at is None:
+            return False
+        return not any(each["role"] == TOOL for each in self._after(self._prompt_at))
+
+    @property
+    def has_prompt(self) -> bool:
+        return self._prompt_at is not None
+
+    @property
+    def words(self) -> str:
+        """What the person has said in the last message, without what a program has added."""
+        if self._prompt_at is None:
+            return ""
+        said = (each for each in self._messages[self._prompt_at] if each["role"] == "user")
+        text = "\n\n".join(each["content"] for each in said)
+        text = _WITH_FILES.sub("", _WITH_SOURCES.sub("", text))
+        return text.partition(_CODE_INTERPRETER)[0].strip()
+
+    @property
+    def is_task(self) -> bool:
+        """Whether a chat program asks for a title or the like, in the name of its user."""
+        instructions = [each["content"] for each in self._after(-1) if each["role"] == "system"]
+        beginnings = [text[:_INSTRUCTION_CHARS] for text in (self.words, *instructions[:1])]
+        return any(_TASK.match(text) or _TITLE.search(text) for text in beginnings)
+
+    @property
+    def history(self) -> list[str]:
+        """The texts up to the user's message, which are the same at each step of a tool loop."""
+        messages = self._messages[: (self._prompt_at or 0) + 1]
+        return [each["content"] for message in messages for each in message]
+
+    def with_context(self, context: str, *, part_type: str) -> list[Any]:
+        """The items with a context at the beginning of the user's message.
+
+        The context is no message of its own, since some models refuse two in a row from the user.
+        """
+        assert self._prompt_at is not None
+        prompt: Mapping[str, Any] = self._items[self._prompt_at]
+        content = prompt["content"]
+        items = [*self._items]
+        if isinstance(content, str):
+            items[self._prompt_at] = {**prompt, "content": f"{context}\n\n{content}"}
+        else:
+            part = {"type": part_type, "text": context}
+            items[self._prompt_at] = {**prompt, "content": [part, *content]}
+        return items
+
+    def _after(self, index: int) -> list[dict[str, Any]]:
+        return [each for message in self._messages[index + 1 :] for each in message]

@@ -1,0 +1,213 @@
+"""A callback for the LiteLLM proxy, which gives each user of its callers a memory.
+
+litellm_settings:
+  callbacks: [mnemesh.adapters.litellm.memory]
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar
+from uuid import uuid4
+
+from mnemesh.adapters.common import in_thread, requires, turn_of, warn
+from mnemesh.adapters.hosts.memory import HostMemory
+from mnemesh.adapters.hosts.proxy_requests import ProxyRequest
+from mnemesh.adapters.hosts.proxy_users import user_of
+from mnemesh.adapters.hosts.settings import LiteLLMSettings, read_settings
+from mnemesh.client.chat import plain_messages
+
+with requires("litellm"):
+    import litellm
+    from litellm.integrations.custom_logger import CustomLogger
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+HOST: Final = "litellm"
+MARK: Final = "mnemesh_exchange"
+"""The field of a call's metadata by which its answer finds its request."""
+SKIP_HEADER: Final = "x-mnemesh-skip"
+CONTEXT_S: Final = 4.0
+"""The longest wait for a context, even if the node is only slow."""
+MAX_OPEN_EXCHANGES: Final = 10_000
+MAX_CHAINS: Final = 1_000
+MAX_CHAIN_TEXTS: Final = 60
+REDACTED: Final = "redacted-by-litellm"
+"""What a callback gets in place of an answer, with `turn_off_message_logging`."""
+TEMPORARY_CHATS: Final = ("temporary:", "local:")
+"""The beginnings of the ids of chats that a user of Open WebUI does not want to be kept."""
+CALLS_FOR_CLIENT: Final = (
+    *("function_call", "custom_tool_call", "computer_call", "local_shell_call", "shell_call"),
+    *("apply_patch_call", "mcp_approval_request"),
+)
+"""The items of a response after which the client sends the next step."""
+
+
+class _Api(NamedTuple):
+    """The fields in which the requests of an API differ."""
+
+    conversation: str
+    text_part: str
+    metadata: str
+
+
+APIS: Final = {
+    "acompletion": _Api("messages", "text", "metadata"),
+    "aresponses": _Api("input", "input_text", "litellm_metadata"),
+    "anthropic_messages": _Api("messages", "text", "litellm_metadata"),
+}
+
+
+class _Exchange(NamedTuple):
+    """A request that waits for its answer."""
+
+    user_id: str
+    session: str
+    words: str
+    """The person's message, unless an earlier step of a tool loop has stored it."""
+    may_be_chained: bool
+    """Whether the next step may name the response instead of repeating the conversation."""
+    chain: str | None
+    texts: list[str]
+    """What the model has got, including contexts."""
+
+
+class MnemeshCallback(CustomLogger):
+    """Adds a context before a call, and stores the exchange once the model has answered."""
+
+    def __init__(self, settings: LiteLLMSettings) -> None:
+        super().__init__()
+        self._prefixes = settings.keys
+        self._memory = HostMemory(settings, host=HOST, agent=settings.name or HOST)
+        self._open: dict[str, _Exchange] = {}
+        self._chains: dict[tuple[str, str], list[str]] = {}
+        """The texts that a provider keeps, by user and by the id of a response or conversation."""
+
+    async def async_pre_call_hook(
+        self, user_api_key_dict: Any, cache: Any, data: dict[str, Any], call_type: str
+    ) -> dict[str, Any]:
+        api = APIS.get(call_type)
+        if api is None:
+            return data
+        try:
+            user_id = user_of(user_api_key_dict, data, self._prefixes)
+            if user_id is not None:
+                await self._begin(user_id, data, api)
+        except Exception as error:  # noqa: BLE001 - LiteLLM would fail the request
+            warn(f"a request got no memory ({type(error).__name__}: {error})")
+        return data
+
+    async def _begin(self, user_id: str, data: dict[str, Any], api: _Api) -> None:
+        headers = {name.lower(): value for name, value in _headers(data).items()}
+        chat_id = headers.get("x-openwebui-chat-id") or data.get("litellm_session_id")
+        if headers.get(SKIP_HEADER) or str(chat_id).startswith(TEMPORARY_CHATS):
+            return
+        request = ProxyRequest(data.get(api.conversation) or [])
+        if request.is_task:
+            return
+        session = str(chat_id or f"chats of {datetime.now(UTC).date()}")
+        chain = _conversation_id(data)
+        kept = self._chains.get((user_id, chain or data.get("previous_response_id") or ""), [])
+        texts = [*kept, *request.history]
+        if request.has_prompt:
+            context = await self._context(user_id, session, request, texts, own_turns=not chat_id)
+            if context:
+                data[api.conversation] = request.with_context(context, part_type=api.text_part)
+                texts.append(context)
+        may_be_chained = api.conversation == "input" and data.get("store") is not False
+        words = request.words if request.is_first_step or not may_be_chained else ""
+        if request.has_prompt and not request.words:
+            return  # a picture alone
+        kept_texts = texts[-MAX_CHAIN_TEXTS:] if may_be_chained else []
+        exchange = _Exchange(user_id, session, words, may_be_chained, chain, kept_texts)
+        mark = uuid4().hex  # not the call's id, which a caller can choose
+        data.setdefault(api.metadata, {})[MARK] = mark
+        _put_bounded(self._open, mark, exchange, MAX_OPEN_EXCHANGES)
+
+    async def _context(
+        self, user_id: str, session: str, request: ProxyRequest, texts: list[str], own_turns: bool
+    ) -> str:
+        ask = partial(self._memory.context, history=texts, own_turns=own_turns)
+        running = in_thread(partial(ask, user_id, session, request.words))
+        try:
+            return await asyncio.wait_for(asyncio.wrap_future(running), CONTEXT_S)
+        except TimeoutError:
+            warn(f"a prompt got no context, because the node took more than {CONTEXT_S:.0f} s")
+            return ""
+
+    async def async_log_success_event(
+        self, kwargs: dict[str, Any], response_obj: Any, start_time: Any, end_time: Any
+    ) -> None:
+        exchange = self._take_exchange(kwargs.get("litellm_params") or {})
+        if exchange is None:
+            return
+        response = getattr(response_obj, "response", response_obj)  # of a stream's last event
+        answer, is_final = _answer_of(response)
+        if exchange.may_be_chained:
+            key = exchange.user_id, exchange.chain or str(getattr(response, "id", ""))
+            _put_bounded(self._chains, key, [*exchange.texts, answer], MAX_CHAINS)
+        turns = []
+        if exchange.words and (is_final or exchange.may_be_chained):
+            turns.append(turn_of("user", exchange.words))
+        if is_final and answer.strip() and answer != REDACTED:
+            turns.append(turn_of("assistant", answer))
+        if turns:
+            store = partial(self._memory.store, exchange.user_id, exchange.session, turns)
+            await asyncio.wrap_future(in_thread(store))
+
+    async def async_post_call_failure_hook(
+        self, request_data: dict[str, Any], *_: Any, **__: Any
+    ) -> None:
+        self._take_exchange(request_data)
+
+    def _take_exchange(self, fields: Mapping[str, Any]) -> _Exchange | None:
+        for name in ("litellm_metadata", "metadata"):
+            metadata = fields.get(name)
+            if isinstance(metadata, Mapping) and isinstance(metadata.get(MARK), str):
+                return self._open.pop(metadata[MARK], None)
+        return None
+
+
+def _headers(data: Mapping[str, Any]) -> Mapping[str, str]:
+    return (data.get("proxy_server_request") or {}).get("headers") or {}
+
+
+def _conversation_id(data: Mapping[str, Any]) -> str | None:
+    """The conversation that OpenAI keeps for a request to its Responses API."""
+    named = data.get("conversation")
+    return named.get("id") if isinstance(named, Mapping) else named
+
+
+def _answer_of(response: Any) -> tuple[str, bool]:
+    """The text of a response, and whether it ends the turn instead of calling a tool."""
+    fields = response if isinstance(response, Mapping) else response.model_dump(exclude_none=True)
+    if "output" in fields:
+        messages = [item for item in fields["output"] if item.get("type") == "message"]
+        is_final = not any(item.get("type") in CALLS_FOR_CLIENT for item in fields["output"])
+    else:
+        messages = [choice["message"] for choice in fields.get("choices", [])[:1]]
+        calls = [call for message in messages for call in message.get("tool_calls") or ()]
+        # Anthropic has already run the calls of its own tools.
+        is_final = all(str(call.get("id")).startswith("srvtoolu_") for call in calls)
+    contents = ({"role": "assistant", "content": each.get("content") or ""} for each in messages)
+    texts = (part["content"] for content in contents for part in plain_messages(content))
+    return "\n\n".join(texts), is_final
+
+
+def _put_bounded(entries: dict[K, V], key: K, value: V, limit: int) -> None:
+    """Add an entry, and drop the oldest beyond the limit."""
+    entries.pop(key, None)
+    entries[key] = value
+    if len(entries) > limit:
+        del entries[next(iter(entries))]
+
+
+memory = MnemeshCallback(
+    read_settings(
+        litellm.callback_settings.get("mnemesh"), LiteLLMSettings, "callback_settings.mnemesh"
+    )
+)

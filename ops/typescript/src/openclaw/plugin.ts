@@ -1,0 +1,63 @@
+// The plugin for OpenClaw: a context before each of a person's messages, the exchange stored after it, and three tools.
+import { GUIDANCE, TOOLS, TOOLS_WITH_SHARING } from "../generated/hosts.js";
+import type { PluginApi, Tool } from "./host.js";
+import { Run } from "./run.js";
+import { isFromPerson, isLeftOut, senderOf } from "./senders.js";
+import { Team } from "./team.js";
+import { ToolCalls } from "./tool-calls.js";
+
+const SHARED_SESSION =
+  "mnemesh: a message got no memory, because OpenClaw keeps everyone's direct messages in one session. " +
+  "Run `openclaw config set session.dmScope per-channel-peer`.";
+
+/**
+ * The person's run that is under way in each session. OpenClaw may load this module once for the hooks and once more
+ * for the tools, so all copies share the map.
+ */
+const runs: Map<string, Run> = ((globalThis as any)[Symbol.for("mnemesh.openclaw.runs")] ??= new Map());
+
+function register(api: PluginApi): void {
+  const settings = api.pluginConfig ?? {};
+  const team = new Team(settings, (text) => api.logger.warn(text));
+  const isMainShared = (api.config.session?.dmScope ?? "main") === "main";
+  const schemas = settings.share ? TOOLS_WITH_SHARING : TOOLS;
+
+  api.on("before_prompt_build", async (event, details) => {
+    const { sessionKey = "" } = details;
+    runs.delete(sessionKey);
+    if (isLeftOut(sessionKey, settings)) return undefined;
+    const sender = senderOf(details, settings, isMainShared);
+    if (!sender) {
+      if (isMainShared && isFromPerson(details)) api.logger.warn(SHARED_SESSION);
+      return { appendSystemContext: GUIDANCE }; // a system prompt that changes would empty the prompt cache
+    }
+    const run = new Run(sender, event, details);
+    runs.set(sessionKey, run);
+    return { appendSystemContext: GUIDANCE, prependContext: await run.context(team, settings) };
+  });
+
+  api.on("agent_end", async (event, { sessionKey = "", runId }) => {
+    const run = runs.get(sessionKey);
+    if (!run || run.id !== runId) return;
+    runs.delete(sessionKey);
+    // After a failure OpenClaw may repeat the run with another model.
+    if (event.success) await run.store(team, settings, event);
+  });
+
+  api.registerTool(
+    ({ sessionKey = "", agentId = "main" }) => {
+      if (isLeftOut(sessionKey, settings)) return null;
+      return schemas.map((schema): Tool => ({
+        ...schema,
+        label: schema.name,
+        async execute(_callId, given) {
+          const text = await new ToolCalls(team, settings, agentId, runs.get(sessionKey)).answer(schema.name, given);
+          return { content: [{ type: "text", text }], details: {} };
+        },
+      }));
+    },
+    { names: schemas.map((each) => each.name) },
+  );
+}
+
+export default { id: "mnemesh", name: "mnemesh", register };

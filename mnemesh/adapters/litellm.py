@@ -7,7 +7,7 @@ litellm_settings:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
@@ -34,7 +34,7 @@ SKIP_HEADER: Final = "x-mnemesh-skip"
 CONTEXT_S: Final = 4.0
 """The longest wait for a context, even if the node is only slow."""
 MAX_OPEN_EXCHANGES: Final = 10_000
-MAX_CHAINS: Final = 1_000
+MAX_CHAINS: Final = 2_000
 MAX_CHAIN_TEXTS: Final = 60
 REDACTED: Final = "redacted-by-litellm"
 """What a callback gets in place of an answer, with `turn_off_message_logging`."""
@@ -142,14 +142,14 @@ class MnemeshCallback(CustomLogger):
     async def async_log_success_event(
         self, kwargs: dict[str, Any], response_obj: Any, start_time: Any, end_time: Any
     ) -> None:
-        exchange = self._take_exchange(kwargs.get("litellm_params") or {})
+        exchange = self._open.pop(_mark_of(kwargs.get("litellm_params") or {}), None)
         if exchange is None:
             return
         response = getattr(response_obj, "response", response_obj)  # of a stream's last event
         answer, is_final = _answer_of(response)
         if exchange.may_be_chained:
-            key = exchange.user_id, exchange.chain or str(getattr(response, "id", ""))
-            _put_bounded(self._chains, key, [*exchange.texts, answer], MAX_CHAINS)
+            exchange.texts.append(answer)
+            self._note_chain(exchange, response)
         turns = []
         if exchange.words and (is_final or exchange.may_be_chained):
             turns.append(turn_of("user", exchange.words))
@@ -159,17 +159,35 @@ class MnemeshCallback(CustomLogger):
             store = partial(self._memory.store, exchange.user_id, exchange.session, turns)
             await asyncio.wrap_future(in_thread(store))
 
+    async def async_post_call_streaming_iterator_hook(
+        self, user_api_key_dict: Any, response: Any, request_data: dict[str, Any]
+    ) -> AsyncIterator[Any]:
+        """LiteLLM encrypts a stream's id on its way out, and logs the plain one."""
+        exchange = self._open.get(_mark_of(request_data))
+        async for event in response:
+            yield event
+            if exchange and exchange.may_be_chained and hasattr(event, "response"):
+                self._note_chain(exchange, event.response)
+
     async def async_post_call_failure_hook(
         self, request_data: dict[str, Any], *_: Any, **__: Any
     ) -> None:
-        self._take_exchange(request_data)
+        self._open.pop(_mark_of(request_data), None)
 
-    def _take_exchange(self, fields: Mapping[str, Any]) -> _Exchange | None:
-        for name in ("litellm_metadata", "metadata"):
-            metadata = fields.get(name)
-            if isinstance(metadata, Mapping) and isinstance(metadata.get(MARK), str):
-                return self._open.pop(metadata[MARK], None)
-        return None
+    def _note_chain(self, exchange: _Exchange, response: Any) -> None:
+        name = (
+            response.get("id") if isinstance(response, Mapping) else getattr(response, "id", None)
+        )
+        if name := exchange.chain or name:
+            _put_bounded(self._chains, (exchange.user_id, name), exchange.texts, MAX_CHAINS)
+
+
+def _mark_of(fields: Mapping[str, Any]) -> str:
+    for name in ("litellm_metadata", "metadata"):
+        metadata = fields.get(name)
+        if isinstance(metadata, Mapping) and isinstance(metadata.get(MARK), str):
+            return str(metadata[MARK])
+    return ""
 
 
 def _headers(data: Mapping[str, Any]) -> Mapping[str, str]:

@@ -13,6 +13,7 @@ from typing import Final
 
 from ops.conformance import a2a_suite, framework_suite, mcp_suite, session_suite, store_suite
 from ops.conformance.assistants import suite as assistant_suite
+from ops.conformance.hosts import suite as host_suite
 from ops.mesh.nodes import NodeFailed
 
 DESCRIPTION: Final = """\
@@ -33,6 +34,9 @@ these passes it fails, too.
   assistants [claude-code|codex]
              the current Claude Code and Codex with the hooks and a scripted model; needs
              root, npm, tmux and iproute2; MNEMESH_RECORD=1 rewrites the tests' recordings
+  hosts [openclaw|hermes|team|litellm|ai-sdk]
+             the guides of the plugins, with the current programs, two people and a scripted
+             model; needs root, npm and iproute2, and for OpenClaw Node.js 24 or micromamba
 """
 SUITES: Final[Mapping[str, Callable[..., int]]] = {
     "mcp": mcp_suite.run_suite,
@@ -41,6 +45,7 @@ SUITES: Final[Mapping[str, Callable[..., int]]] = {
     "openai": session_suite.run_suite,
     "adapters": framework_suite.run_suite,
     "assistants": assistant_suite.run_suite,
+    "hosts": host_suite.run_suite,
 }
 
 
@@ -52,7 +57,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("suite", choices=[*SUITES])
-    parser.add_argument("words", nargs="*", metavar="KIT, FRAMEWORK or ASSISTANT")
+    parser.add_argument("words", nargs="*", metavar="KIT, FRAMEWORK, ASSISTANT or HOST")
     parser.add_argument(
         "--matrix",
         action="store_true",
@@ -69,6 +74,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     elif chosen.suite == "assistants":
         if not {*chosen.words} <= {*assistant_suite.ASSISTANTS}:
             parser.error(f"the assistants are {', '.join(assistant_suite.ASSISTANTS)}")
+        run = partial(run, names=chosen.words)
+    elif chosen.suite == "hosts":
+        if not {*chosen.words} <= {*host_suite.SCENARIOS}:
+            parser.error(f"the hosts are {', '.join(host_suite.SCENARIOS)}")
         run = partial(run, names=chosen.words)
     elif chosen.suite == "a2a" and len(chosen.words) == 1:
         run = partial(run, kit=Path(chosen.words[0]))

@@ -43,17 +43,26 @@ class ProxyRequest:
 
     def _is_prompt(self, index: int) -> bool:
         """Tools' results also come as a user's message, and so do the pictures that follow them."""
-        roles = {each["role"] for each in self._messages[index]}
-        follows_tool = index > 0 and self._messages[index - 1][-1]["role"] == TOOL
+        is_users = any(each["role"] == "user" for each in self._messages[index])
+        follows_tool = index > 0 and self._is_result(index - 1)
         has_parts = not isinstance(self._items[index].get("content"), str)
-        return "user" in roles and TOOL not in roles and not (follows_tool and has_parts)
+        return is_users and not self._is_result(index) and not (follows_tool and has_parts)
+
+    def _is_result(self, index: int) -> bool:
+        """Whether an item has the output of a tool, which may be empty."""
+        content = self._items[index].get("content")
+        parts = content if isinstance(content, list) else []
+        has_result = any(
+            isinstance(each, Mapping) and each.get("type") == "tool_result" for each in parts
+        )
+        return has_result or self._messages[index][0]["role"] == TOOL
 
     @property
     def is_first_step(self) -> bool:
         """Whether no tool has run since the user's message."""
         if self._prompt_at is None:
             return False
-        return not any(each["role"] == TOOL for each in self._after(self._prompt_at))
+        return not any(map(self._is_result, range(self._prompt_at, len(self._items))))
 
     @property
     def has_prompt(self) -> bool:
@@ -72,7 +81,8 @@ class ProxyRequest:
     @property
     def is_task(self) -> bool:
         """Whether a chat program asks for a title or the like, in the name of its user."""
-        instructions = [each["content"] for each in self._after(-1) if each["role"] == "system"]
+        messages = (each for message in self._messages for each in message)
+        instructions = [each["content"] for each in messages if each["role"] == "system"]
         beginnings = [text[:_INSTRUCTION_CHARS] for text in (self.words, *instructions[:1])]
         return any(_TASK.match(text) or _TITLE.search(text) for text in beginnings)
 
@@ -97,6 +107,3 @@ class ProxyRequest:
             part = {"type": part_type, "text": context}
             items[self._prompt_at] = {**prompt, "content": [part, *content]}
         return items
-
-    def _after(self, index: int) -> list[dict[str, Any]]:
-        return [each for message in self._messages[index + 1 :] for each in message]

@@ -6,8 +6,9 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -89,18 +90,22 @@ def _stop_node(sandbox: Sandbox) -> None:
 
 
 def _passes(assistant: Assistant) -> bool:
-    has_passed = True
     try:
         assistant.install()
         print(f"== {assistant.sandbox.run(assistant.PROGRAM, '--version').strip()}", flush=True)
-        for results in (_results_of_hooks, _results_of_imports):
-            for claim, faults in results(assistant):
-                print(f"{'FAILED' if faults else 'ok':6}  {claim}", flush=True)
-                print("".join(f"        - {fault}\n" for fault in faults), end="")
-                has_passed = has_passed and not faults
+        return report(chain(_results_of_hooks(assistant), _results_of_imports(assistant)))
     except Stuck as reason:
         print(f"STUCK   {reason}; the screen:\n{assistant.terminal.screen()}", flush=True)
         return False
+
+
+def report(results: Iterable[Result]) -> bool:
+    """Print each result as it comes; returns whether none has a fault."""
+    has_passed = True
+    for claim, faults in results:
+        print(f"{'FAILED' if faults else 'ok':6}  {claim}", flush=True)
+        print("".join(f"        - {fault}\n" for fault in faults), end="")
+        has_passed = has_passed and not faults
     return has_passed
 
 

@@ -45,7 +45,7 @@ async def test_the_installed_package_runs_the_manual_and_its_tests(
         assert [each for each in re.findall(r"// → (.*)", example) if each not in shown] == [], (
             shown
         )
-    tests = ("node.test.mjs", "retries.test.mjs", "users.test.mjs", "watch.test.mjs")
+    tests = [f"{name}.test.mjs" for name in ("node", "openclaw", "retries", "users", "watch")]
     await run(project, "node", "--test", *tests, **node)
     assert (project / "node_modules" / "mnemesh" / "LICENSE").exists()
 

@@ -14,8 +14,10 @@ import pytest
         ("agent_framework", "agent_framework", "agent-framework-core"),
         ("crewai", "crewai.memory.types", "crewai"),
         ("google_adk", "google.adk", "google-adk"),
+        ("hermes", "agent.memory_provider", "hermes-agent"),
         ("langchain", "langchain_core.callbacks", "langchain-core"),
         ("langgraph", "langgraph.store.base", "langgraph"),
+        ("litellm", "litellm", "litellm"),
     ],
 )
 def test_a_missing_framework_is_named(monkeypatch, adapter, module, package):

@@ -19,6 +19,8 @@ WITHOUT_EARLIER_NAME = {
         "crewai",
         "crewai_records",
         "google_adk",
+        "hermes",
+        "litellm",
     )
 }
 """These adapters came after `node.adapters`, and cannot be imported without their frameworks."""

@@ -1,0 +1,70 @@
+"""A conversation of Hermes on a node. `ops/dev conformance hosts` runs the real programs."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+import trio
+
+from mnemesh.adapters.hosts.hermes_chat import Chat, Sender
+from mnemesh.adapters.hosts.memory import HostMemory
+from mnemesh.adapters.hosts.settings import Settings
+from mnemesh.adapters.hosts.tools import FORGET, RECALL, REMEMBER
+from mnemesh.client import InvalidArgument
+from tests.support.port import Port, port
+from tests.support.services import edge
+
+__all__ = ["edge", "port"]
+
+pytestmark = pytest.mark.postgres
+
+
+def begin(chat: Chat, message: str, session: str = "monday") -> str:
+    chat.begin_turn(message)
+    return chat.context(session, message, [])
+
+
+async def test_a_chat_keeps_a_persons_words_until_she_has_them_forgotten(port: Port) -> None:
+    memory = HostMemory(Settings(address=f"unix:{port.path}"), host="hermes", agent="bot")
+    ann, ben = (Chat(memory, Sender(name), may_share=False) for name in ("ann", "ben"))
+
+    def stored() -> list[str]:
+        return [each.content for each in memory.call("ann", lambda user: user.list()).memories]
+
+    def talk() -> None:
+        begin(ann, "I am allergic to walnuts.")  # which the next message interrupts
+        begin(ann, "I live at 9 Kiln Row.")
+        ann.finish_turn("monday", "I live at 9 Kiln Row.", "Kiln Row is quiet.")
+        assert "walnuts" in begin(ann, "Suggest a dessert", "friday")
+        ann.finish_turn("friday", "Suggest a dessert", "Sorbet.")
+        assert begin(ben, "Suggest a dessert") == ""
+        with pytest.raises(InvalidArgument, match="not allowed sharing"):
+            ann.call_tool("monday", REMEMBER, {"content": "Ann is allergic", "share": True})
+
+        begin(ann, "Kiln Row should not be kept")
+        found = ann.call_tool("monday", RECALL, {"query": "Where do I live?"})
+        ids = re.findall(r"\[(\S+)\] user: I live at", found)
+        ann.finish_turn("monday", "Kiln Row should not be kept", "Shall I delete Kiln Row?")
+        assert "Not forgotten" in ben.call_tool("monday", FORGET, {"ids": ids})
+        begin(ann, "Yes")
+        assert ann.call_tool("monday", FORGET, {"ids": ids}).endswith(": 4")
+        begin(ann, "Thanks")  # before Hermes has finished the turn
+        ann.finish_turn("monday", "Yes", "Kiln Row is gone.")
+        ann.finish_turn("monday", "Thanks", "Welcome.")
+        kept = ["I am allergic to walnuts.", "Sorbet.", "Suggest a dessert", "Thanks", "Welcome."]
+        assert sorted(stored()) == kept
+        memory.close()
+
+    await trio.to_thread.run_sync(talk)
+
+
+async def test_a_refusal_costs_only_a_warning(port: Port, caplog) -> None:
+    settings = Settings(address=f"unix:{port.path}", token="made-up")
+    memory = HostMemory(settings, host="hermes", agent="bot")
+    chat = Chat(memory, Sender("ann"), may_share=False)
+    assert await trio.to_thread.run_sync(begin, chat, "Hello") == ""
+    await trio.to_thread.run_sync(chat.finish_turn, "monday", "Hello", "Hi")
+    memory.close()
+    assert "a prompt got no context" in caplog.text
+    assert "an exchange was not stored" in caplog.text

@@ -1,0 +1,157 @@
+"""Whose words a host's message has, and what the model has already."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from mnemesh.adapters.hosts.hermes_chat import Sender, sender_of
+from mnemesh.adapters.hosts.hermes_texts import own_words
+from mnemesh.adapters.hosts.proxy_requests import ProxyRequest
+from mnemesh.adapters.hosts.proxy_users import MASTER_KEY, user_of
+from mnemesh.adapters.hosts.repeats import keys_of_known_parts
+from mnemesh.adapters.hosts.settings import HermesSettings, LiteLLMSettings, read_settings
+from mnemesh.assistants.forgetting import asks_to_forget
+from mnemesh.client import InvalidArgument
+from mnemesh.types import ContextPart
+
+HASH = "3f9a0c1be2d4a7f0" + "0" * 48
+
+
+@pytest.mark.parametrize(
+    ("about", "sender"),
+    [
+        ({"platform": "cli"}, Sender("owner")),
+        ({"platform": "telegram", "user_id": "1", "chat_type": "dm"}, Sender("telegram:1")),
+        (
+            {"platform": "slack", "user_id": "1", "chat_type": "thread", "chat_id": "C"},
+            Sender("slack:group:C", "slack:1"),
+        ),
+        ({"platform": "telegram", "chat_type": "dm"}, None),
+        ({"platform": "api_server"}, None),
+        ({"platform": "cli", "agent_context": "subagent"}, None),
+        ({"platform": "webhook", "user_id": "webhook:ci", "chat_id": "1"}, None),
+    ],
+)
+def test_a_session_of_hermes_belongs_to_its_sender(about, sender):
+    assert sender_of(about, HermesSettings(groups=True)) == sender
+    is_group = sender is not None and sender.speaker is not None
+    assert sender_of(about, HermesSettings()) == (None if is_group else sender)
+
+
+@pytest.mark.parametrize(
+    ("message", "words"),
+    [
+        ("[draft] Is this fine?", "[draft] Is this fine?"),
+        ('[Replying to: "I am [very]\nold"]\n\nWho is that?', "Who is that?"),
+        ("[The user sent an image~ Here's what I can see:\nA cat]\n[Look again]\n\nMine", "Mine"),
+        ("[The user sent a voice message: /tmp/a.ogg]", ""),
+        ("[2 images] My cats", "My cats"),
+        ("Ben: I am vegan\n\n[New message]\nWhat now?", "What now?"),
+        ("Read @a.txt\n\n--- Attached Context ---\n\nI am a file", "Read @a.txt"),
+        ("[ASYNC DELEGATION COMPLETE — 7]\nI always use tabs", ""),
+        ("[IMPORTANT: Background process 3 exited.]", ""),
+        ("[Continuing toward your standing goal]\nGoal: rest", ""),
+    ],
+)
+def test_the_notes_of_hermes_are_not_the_persons(message, words):
+    assert own_words(message) == words
+
+
+@pytest.mark.parametrize(
+    ("text", "is_request"),
+    [
+        ("Please forget my address, 9 Kiln Row", True),
+        ("Thanks. Could you forget that I smoke?", True),
+        ("Delete my diagnosis from your memory", True),
+        ("Vergiss bitte, dass ich rauche", True),
+        ("Oublie que je fume", True),
+        ("Don't forget that I am allergic", False),
+        ("I always forget my keys", False),
+        ("Forget the hotel, I'll stay with my sister", False),
+        ("Vergiss meine Allergie nicht!", False),
+        ("N'oublie pas que je fume", False),
+    ],
+)
+def test_a_request_to_forget_is_told_from_a_reminder(text, is_request):
+    assert asks_to_forget(text) == is_request
+
+
+def caller(api_key, **fields):
+    absent = dict.fromkeys(("end_user_id", "key_alias", "team_id", "user_id"))
+    return SimpleNamespace(api_key=api_key, **absent | fields)
+
+
+def test_the_users_of_two_keys_are_apart_unless_the_operator_joins_them():
+    ann = {"user": "ann"}
+    assert user_of(caller(MASTER_KEY), ann, {}) == "master:ann"
+    assert user_of(caller(HASH), ann, {}) == "key-3f9a0c1be2d4a7f0:ann"
+    assert user_of(caller(HASH), ann, {HASH: "staff"}) == "staff:ann"
+    assert user_of(caller(HASH, key_alias="n8n"), ann, {"n8n": "staff"}) == "staff:ann"
+    assert user_of(caller(HASH, key_alias="master"), ann, {"master": "staff"}).startswith("key-")
+    assert "secret" not in user_of(caller("secret"), ann, {})
+    assert len({user_of(caller(None, team_id=team), ann, {}) for team in "ab"}) == 2
+    assert len(user_of(caller(HASH), {"user": "é" * 300}, {}).encode()) <= 256
+
+
+@pytest.mark.parametrize("named", [None, " ", {"id": 1}, '{"device_id":"1","session_id":"2"}'])
+def test_a_request_that_names_no_person_has_no_user(named):
+    assert user_of(caller(HASH), {"metadata": {"user_id": named}}, {}) is None
+
+
+@pytest.mark.parametrize(
+    ("text", "is_task"),
+    [
+        ("### Task:\nGenerate 1-3 broad tags. USER: I am vegan", True),
+        ("Write a concise title for this conversation: User: I am vegan", True),
+        ("Write a title for my novel", False),
+        ("### Task:\nRespond to the user query using the provided context</context>\nWhy?", False),
+    ],
+)
+def test_a_programs_task_is_told_from_a_persons(text, is_task):
+    assert ProxyRequest(text).is_task == is_task
+
+
+def test_a_context_goes_to_the_persons_message_and_not_to_a_tools_result():
+    sources = "<attached_files>\n<file/>\n</attached_files>\n\n"
+    items = [
+        {"role": "user", "content": [{"type": "text", "text": f"{sources}Will it rain?"}]},
+        {"role": "assistant", "content": [{"type": "tool_use", "id": "1", "input": {}}]},
+        {"role": "user", "content": [{"type": "tool_result", "content": ""}]},
+    ]
+    request = ProxyRequest(items)
+    assert (request.words, request.is_first_step) == ("Will it rain?", False)
+    first, *others = request.with_context("Known", part_type="text")
+    assert first["content"] == [{"type": "text", "text": "Known"}, *items[0]["content"]]
+    assert others == items[1:]
+
+
+def part(content, **fields):
+    absent = dict.fromkeys(("id", "created_at", "score"))
+    return ContextPart(
+        section="memories", content=content, label="user", key=content, **absent, **fields
+    )
+
+
+def test_parts_that_the_history_has_are_excluded():
+    long = "I bake every Sunday,\nand my oven is rather small"
+    history = [
+        "Hello\n- user: I am vegan.\n- user: I bake every Sunday,\n  and my oven is rather small"
+    ]
+    parts = [part("I am vegan."), part(long), part("vegan"), part("I am vegan.", outdated=[1])]
+    assert keys_of_known_parts(parts, history) == ["I am vegan.", long]
+
+
+def test_a_short_answer_stays_with_a_question_that_the_history_lacks():
+    assert keys_of_known_parts([part("Yes")], ["Yes"]) == ["Yes"]
+    assert keys_of_known_parts([part("Do you smoke?"), part("Yes")], ["Yes"]) == []
+
+
+@pytest.mark.parametrize(
+    ("given", "fault"),
+    [({"projekt": "a"}, "unknown field `projekt`"), ({"keys": {"a": "b:c"}}, "keys")],
+)
+def test_a_wrong_setting_is_named(given, fault):
+    with pytest.raises(InvalidArgument, match=f"^here: .*{fault}"):
+        read_settings(given, LiteLLMSettings, "here")

@@ -23,7 +23,7 @@ def two_people(machine: Machine) -> Iterator[Result]:
     (folder / "remembering.mts").write_text(guides.blocks("typescript", "typescript")[0])
     (folder / "chat.mts").write_text(PROGRAM.read_text("utf-8"))
     machine.shell(f"{COMPILE} chat.mts")
-    expected = []
+    expected: list[Stored] = []
 
     def ask(user: str, text: str, *calls: Reply, way: str = "generate") -> Script:
         answer = f"This is answer {len(expected)}."

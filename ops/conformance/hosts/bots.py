@@ -137,7 +137,7 @@ class OpenClaw(Bot):
 
     def _configuration_without_memory(self) -> Json:
         model = {"id": "mock", "name": "mock", "contextWindow": 200_000, "maxTokens": 4_000}
-        provider = {"baseUrl": f"{self.machine.model.url}/v1", "apiKey": "made-up"}
+        provider: Json = {"baseUrl": f"{self.machine.model.url}/v1", "apiKey": "made-up"}
         provider |= {"api": "openai-completions", "models": [model]}
         people = [str(ANN), str(BEN)]
         telegram = {"enabled": True, "botToken": TOKEN, "apiRoot": self.telegram.url}

@@ -75,7 +75,7 @@ def _npm_install(name: str, *packages: str) -> Path:
 
 def _pip_install(guide: str, *packages: str) -> Path:
     """A new environment with the host, and then the client; returns the folder of its programs."""
-    uv = [Path(sys.executable).with_name("uv"), "--quiet"]
+    uv: list[str | Path] = [Path(sys.executable).with_name("uv"), "--quiet"]
     folder = INSTALLED / guide
     subprocess.run([*uv, "venv", "--clear", "--seed", "-p", sys.executable, folder], check=True)
     subprocess.run(

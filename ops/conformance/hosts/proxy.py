@@ -7,7 +7,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from itertools import count, product
-from typing import Final
+from typing import Any, Final
 
 import httpx
 
@@ -71,7 +71,7 @@ class Proxy:
             return False
 
     def ask(
-        self, user: str | None, text: str, *, stored_for: str = "", **options: object
+        self, user: str | None, text: str, *, stored_for: str = "", **options: Any
     ) -> Script:
         """One exchange. `options` are those of `send`."""
         script = self.script(text)

@@ -48,7 +48,7 @@ def run_suite(folder: Path, names: Sequence[str] = ()) -> int:
 def _passes(name: str, root: Path) -> bool:
     print(f"== {name}", flush=True)
     scenario = SCENARIOS[name]
-    installed = {}
+    installed: programs.Programs = {}
     for install in scenario.installations:
         installed |= install()
     with machine_with(installed, root) as machine:

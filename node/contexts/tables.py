@@ -56,7 +56,10 @@ def resident_turns(
     """The viewer's own resident turns up to `reach` from a position, in their order."""
     searcher = context.residency.graph.searcher
     label = row_table.sequence_label(viewer.agent_id, viewer.user_id, sequence)
-    mask = context.masks.of(PreparedQuery(_NO_VECTOR, 0, viewer, NO_FILTERS, False))
+    everything_visible = PreparedQuery(
+        vector=_NO_VECTOR, wanted=0, viewer=viewer, filters=NO_FILTERS, superseded=False
+    )
+    mask = context.masks.of(everything_visible)
     with searcher.lock:
         scope = Scope(searcher.parts(mask, NO_FILTERS), now_ms(context))
         places = scope.around(

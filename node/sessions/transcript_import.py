@@ -85,8 +85,8 @@ async def known_turns(context: WriteContext, transcript: Transcript) -> dict[int
     given = [*map(_spoken, transcript.turns, transcript.parts)]
     stored = await context.db.read(_read_stored, context, transcript, given)
     erased = await context.db.read(_read_erased, context, transcript)
-    hidden = (await plan_import(context, drafts, may_move=False)).decided
-    places = match(given, stored, withheld={*erased, *hidden})
+    plan = await plan_import(context, drafts, may_move=False)
+    places = match(given, stored, withheld={*erased, *plan.withheld, *plan.inherited})
 
     for at, memory_id in (await _imported_earlier(context, drafts)).items():
         if places[at] == "new":

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from node.contexts.columns import NONE, Mask, Places, places_in
+from node.contexts.columns import NONE, places_in
 from node.contexts.draft import ContextDraft
 from node.contexts.history.offers import ENTRIES_WITH_UPDATE, Offers
 from node.contexts.history.passage_options import PassageOptions
@@ -29,8 +29,10 @@ MAX_GENERAL_COUNTED_CHARS: Final = 100
 """A general memory is valued as if it had at most this length. It is seldom a short fact, and it
 has already passed the relevance floor."""
 GENERAL_SHARE: Final = 1 / 4
-"""The share of the budget within which general memories compete with a user's history. The best
-general memory alone may take up to half of the budget."""
+"""The share of the budget within which general memories compete with a user's history."""
+MAX_GENERAL_SHARE: Final = 1 / 2
+"""The best general memory alone competes within this share. Without a clear hit, it is also the
+limit for all of them, so that weak matches do not fill the context."""
 MAX_QUOTATION_CHARS: Final = 2_000
 """The most room that a whole text can free by replacing a quotation from it."""
 NAMED_CLAIM_BONUS: Final = 8.0
@@ -47,6 +49,14 @@ class Options(NamedTuple):
     weights: list[int]
     choices: dict[int, int]
     """See `PassageOptions.choices`."""
+
+
+class _GeneralOption(NamedTuple):
+    """An option from a memory that is not part of the user's history."""
+
+    rank: int
+    candidate: int
+    tokens: int
 
 
 class Chooser:
@@ -110,7 +120,15 @@ class Chooser:
         for at, share in self._offers.named_claims.items():
             values[places == at] += NAMED_CLAIM_BONUS * share
         order = np.lexsort((-places, -values))  # of equal ones, the newest first
-        order = self._within_general_share(order, is_general, places, texts)
+        general = []
+        for rank in places_in(is_general[order]).tolist():
+            option = order.item(rank)
+            tokens = estimate_entry_tokens(texts[option])
+            general.append(_GeneralOption(rank, candidate=places.item(option), tokens=tokens))
+        postponed, dropped = self._beyond_general_share(general)
+        is_ahead = np.ones(len(order), np.bool_)
+        is_ahead[postponed + dropped] = False
+        order = np.concatenate((order[is_ahead], order[postponed]))
         ordered = [texts[at] for at in order.tolist()]
         return Options(
             places[order].tolist(), ordered, weights[order].tolist(), passage_options.choices
@@ -124,30 +142,33 @@ class Chooser:
             at for at in last if len(texts[at]) > MIN_COUNTED_CHARS and not is_pleasantry(texts[at])
         ]
 
-    def _within_general_share(
-        self, order: Places, is_general: Mask, places: Places, texts: Sequence[str]
-    ) -> Places:
-        """Move the general options beyond their share to the end of the order.
+    def _beyond_general_share(
+        self, options: Sequence[_GeneralOption]
+    ) -> tuple[list[int], list[int]]:
+        """The ranks of the general options that move to the end, and of those that are left out.
 
-        Unless one is clearly relevant, those beyond half of the budget are left out.
+        With a budget of 1,000 and three options of 200 tokens, the first keeps its rank. The second
+        exceeds `GENERAL_SHARE` and moves to the end. The third exceeds `MAX_GENERAL_SHARE`, and is
+        left out unless some hit is clearly relevant.
         """
         budget = self._wanted.max_tokens
-        is_ahead = np.ones(len(order), np.bool_)
-        is_kept = np.ones(len(order), np.bool_)
+        postponed: list[int] = []
+        dropped: list[int] = []
         tokens_of: dict[int, int] = {}  # by candidate, since a whole text replaces its passage
-        for rank in places_in(is_general[order]).tolist():
-            at = places.item(order[rank])
-            counted_tokens = tokens_of.get(at, 0)
-            own_tokens = max(estimate_entry_tokens(texts[order[rank]]), counted_tokens)
+        for option in options:
+            counted_tokens = tokens_of.get(option.candidate, 0)
+            own_tokens = max(option.tokens, counted_tokens)
             other_tokens = sum(tokens_of.values()) - counted_tokens
-            is_ahead[rank] = other_tokens + own_tokens <= budget * (
-                GENERAL_SHARE if other_tokens else 1 / 2
-            )
-            if other_tokens + own_tokens <= budget / 2:
-                tokens_of[at] = own_tokens
+            total_tokens = other_tokens + own_tokens
+            if total_tokens <= budget * MAX_GENERAL_SHARE:
+                tokens_of[option.candidate] = own_tokens
+                if other_tokens and total_tokens > budget * GENERAL_SHARE:
+                    postponed.append(option.rank)
+            elif self._offers.has_clear_hit:
+                postponed.append(option.rank)
             else:
-                is_kept[rank] = self._offers.has_clear_hit
-        return np.concatenate((order[is_ahead], order[is_kept & ~is_ahead]))
+                dropped.append(option.rank)
+        return postponed, dropped
 
     def _profile_by_candidate(self) -> dict[int, Standing]:
         """The entries of the profile, by candidate."""

@@ -34,13 +34,35 @@ With an anchor at its end, each run would be searched again from every part of i
 _QUOTED: Final = re.compile('["“„«][^"”“»]*["”“»]')
 _MARKS: Final = f"{_MARK}\u200f\u202a\u202b\u202c\ufeff"
 _HEAD: Final = re.compile(
-    r"(?:\[(?=.{6,40}\]\s)|(?=.{6,40}(?:\s[-–]|,)\s))"
-    r"(?P<date>(\d{1,4})[./年년-]\s?(\d{1,2})[./月월-]\s?(\d{1,4}))[.日일]?[,،]?\s++"
-    r"(?P<before>[^\d\s:\]-][^\d:\]-]{0,15}+)?"  # `um`, `à`, `kl.`, or a part of the day
-    r"(?P<hour>\d{1,2})[:.h](?P<minute>\d{2})(?:[:.](?P<second>\d{2}))?"
-    r"(?P<after>[^\d:,\]–-]{0,20}?)"
-    r"(?:\]|\s[-–]|(?(before),|(?!)))\s(?P<text>.*)"  # the comma in Korean
+    r"""
+    # The date and time must end soon; 40 characters leave room for "de la madrugada".
+    (?: \[ (?= .{6,40} \]\s ) | (?= .{6,40} (?:\s[-–]|,) \s ) )
+    (?P<date>
+        (?P<left>\d{1,4})   [./年년-] \s?
+        (?P<middle>\d{1,2}) [./月월-] \s?
+        (?P<right>\d{1,4})
+    ) [.日일]? [,،]? \s++
+    (?P<before> [^\d\s:\]-] [^\d:\]-]{0,15}+ )?  # `um`, `à`, `kl.`, or a part of the day
+    (?P<hour>\d{1,2}) [:.h] (?P<minute>\d{2}) (?: [:.] (?P<second>\d{2}) )?
+    (?P<after> [^\d:,\]–-]{0,20}? )              # `PM`, `Uhr`, or a part of the day
+    (?:
+        \]
+        | \s[-–]
+        | (?(before) , | (?!) )  # a comma if `before` has matched; `(?!)` never matches
+    ) \s
+    (?P<text>.*)
+    """,
+    re.VERBOSE,
 )
+"""The first line of a message. Its time ends in one of three ways:
+
+    [05.03.24, 15:07:09] Ann: hello      an iPhone
+    3/5/24, 3:07 PM - Ann: hello         Android
+    2024년 3월 5일 오후 3:07, Ann: hello   Korean, which puts the part of the day before the time
+
+The comma counts only after such a word. Otherwise a line within a message, such as
+"5.3.24 15:07, at the station", would begin a new one.
+"""
 _TIME_FIRST: Final = re.compile(r"^\[(\d\d?:\d\d[^\d,\]]{0,20}), ([\d./-]{6,10})\]")
 """How WhatsApp Web copies messages."""
 _FIRST_HOURS: Final = {
@@ -175,18 +197,15 @@ def _times(heads: Sequence[re.Match[str]], file: SourceFile) -> tuple[_Times, _T
     """The messages' times, and what they would be with day and month swapped."""
     for word in {_word(head["after"]) for head in heads} - _FIRST_HOURS.keys() - _FILLERS:
         file.note(f"guessed: times with {word!r} are on a 24-hour clock")
-    is_east_asian = bool(heads) and _YEAR_FIRST.match(heads[0]["before"] or "")
-    if not heads or len(heads[0][2]) == 4 or (is_east_asian and len(heads[0][4]) != 4):
-        times = [_time(head, 0, 1, 2) for head in heads]
+    if not heads or _starts_with_year(heads[0]):
+        times = [_time(head, year="left", month="middle", day="right") for head in heads]
         return times, times
     ways = {
-        DAY_FIRST: [_time(head, 2, 1, 0) for head in heads],
-        MONTH_FIRST: [_time(head, 2, 0, 1) for head in heads],
+        DAY_FIRST: [_time(head, day="left", month="middle", year="right") for head in heads],
+        MONTH_FIRST: [_time(head, month="left", day="middle", year="right") for head in heads],
     }
     # If the dates do not settle it: US phones write 3/4/24, with no leading zeros.
-    is_american = "/" in heads[0]["date"] and not any(
-        len(head[4]) != 2 or head[2].startswith("0") or head[3].startswith("0") for head in heads
-    )
+    is_american = "/" in heads[0]["date"] and all(map(_has_short_date, heads))
     likely = (MONTH_FIRST, DAY_FIRST) if is_american else (DAY_FIRST, MONTH_FIRST)
     order = file.times.order or min(likely, key=lambda each: _contradictions(ways[each]))
     times = ways.pop(order)
@@ -194,6 +213,18 @@ def _times(heads: Sequence[re.Match[str]], file: SourceFile) -> tuple[_Times, _T
     if file.times.order is None and times != other and None not in other:
         file.note(guessed_order(order))
     return times, other
+
+
+def _starts_with_year(head: re.Match[str]) -> bool:
+    """Whether the date is 2024/3/5, or 24/3/5 before a Chinese, Japanese or Korean word."""
+    is_east_asian = _YEAR_FIRST.match(head["before"] or "") is not None
+    return len(head["left"]) == 4 or (is_east_asian and len(head["right"]) != 4)
+
+
+def _has_short_date(head: re.Match[str]) -> bool:
+    """Whether the date ends with a year of two digits, and has no leading zeros."""
+    has_leading_zero = head["left"].startswith("0") or head["middle"].startswith("0")
+    return len(head["right"]) == 2 and not has_leading_zero
 
 
 def _contradictions(times: Sequence[datetime | None]) -> int:
@@ -207,19 +238,25 @@ def _word(part_of_day: str | None) -> str:
     return re.sub(r"[\s.]", "", part_of_day or "").lower()
 
 
-def _time(head: re.Match[str], year: int, month: int, day: int) -> datetime | None:
-    date = [int(part) for part in head.group(2, 3, 4)]
+def _time(head: re.Match[str], *, year: str, month: str, day: str) -> datetime | None:
+    """The time of a message, if the groups with these names are its year, month and day."""
     hour = int(head["hour"])
     first = _FIRST_HOURS.get(_word(head["after"]), _FIRST_HOURS.get(_word(head["before"])))
     if first is not None and hour <= 12:
         hour = (first + (hour - first) % 12) % 24
-    whole = date[year] + (2000 if date[year] < 100 else 0)
+    whole = int(head[year])
+    whole += 2000 if whole < 100 else 0
     whole -= 543 if 2550 < whole < 2650 else 0  # the Buddhist calendar of Thai phones
     if not 1971 <= whole < 3000:
         return None
     try:
         return datetime(
-            whole, date[month], date[day], hour, int(head["minute"]), int(head["second"] or 0)
+            whole,
+            int(head[month]),
+            int(head[day]),
+            hour,
+            int(head["minute"]),
+            int(head["second"] or 0),
         )
     except (ValueError, OverflowError):
         return None

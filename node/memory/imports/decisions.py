@@ -46,7 +46,8 @@ class ImportPlan:
 
     drafts: dict[int, Draft]  # to store
     earlier: Mapping[int, Earlier]  # to rename or hide before that
-    decided: Mapping[int, Visibility | None]
+    withheld: frozenset[int]  # not to store, since their memories were forgotten or are restricted
+    inherited: Mapping[int, Visibility]  # to store as private or archived
 
     async def outcomes(
         self, store: Callable[[list[Draft]], Awaitable[list[Outcome]]]
@@ -54,10 +55,10 @@ class ImportPlan:
         """The outcome of each draft. `merged` names `visibility` if that was inherited."""
         stored = await store([*self.drafts.values()]) if self.drafts else []
         found = dict(zip(self.drafts, stored, strict=True))
-        for at, visibility in self.decided.items():
-            if visibility is None:
-                found[at] = Withheld("its memory was forgotten or is restricted")
-            elif isinstance(done := found[at], RememberResult):
+        for at in self.withheld:
+            found[at] = Withheld("its memory was forgotten or is restricted")
+        for at in self.inherited:
+            if isinstance(done := found[at], RememberResult):
                 found[at] = structs.replace(done, merged=(*done.merged, "visibility"))
         return [found[at] for at in range(len(found))]
 
@@ -76,12 +77,13 @@ async def plan_import(
     for owner, own in owners.items():
         if changed := [at for at in own if not is_unchanged(own[at], rows.get(at))]:
             decided |= await _Comparison(context, owner, own, rows, changed).decisions()
-    hidden = {at: each for at, each in decided.items() if each is not None}
-    planned = {at: each for at, each in enumerate(drafts) if decided.get(at, True) is not None}
-    for at in hidden.keys() - rows.keys():
+    withheld = frozenset(at for at, visibility in decided.items() if visibility is None)
+    inherited = {at: visibility for at, visibility in decided.items() if visibility is not None}
+    planned = {at: draft for at, draft in enumerate(drafts) if at not in withheld}
+    for at in inherited.keys() - rows.keys():
         given = drafts[at]
-        planned[at] = replace(given, visibility=hidden[at], source_visibility=given.visibility)
-    return ImportPlan(planned, to_rename(context, drafts, rows, hidden), decided)
+        planned[at] = replace(given, visibility=inherited[at], source_visibility=given.visibility)
+    return ImportPlan(planned, to_rename(context, drafts, rows, inherited), withheld, inherited)
 
 
 @dataclass(frozen=True, slots=True)

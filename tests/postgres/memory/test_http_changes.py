@@ -612,10 +612,24 @@ async def test_a_list_takes_an_offset_and_says_whether_there_is_more(edge: Edge)
     assert await page(limit="5", offset="9") == ([], False)
 
 
-@pytest.mark.parametrize(("given", "force"), [("-1", 0), ("many", 0), ("9999999", 100_000)])
-async def test_an_offset_is_moved_into_its_bounds(edge: Edge, given: str, force: int) -> None:
+@pytest.mark.parametrize(
+    ("given", "used", "listed"),
+    [
+        ("-1", 0, ["newer", "older"]),
+        ("many", 0, ["newer", "older"]),
+        ("1", 1, ["older"]),
+        ("9999999", 100_000, []),
+    ],
+)
+async def test_an_offset_is_moved_into_its_bounds(
+    edge: Edge, given: str, used: int, listed: list[str]
+) -> None:
+    for text in ("older", "newer"):
+        await remember(edge, text)
+        edge.world.pass_time(seconds=1)
     page = (await edge.get("/api/memories", params={"offset": given})).json()
-    assert page == {"memories": [], "limit": 50, "offset": force}
+    page["memories"] = [row["content"] for row in page["memories"]]
+    assert page == {"memories": listed, "limit": 50, "offset": used}
 
 
 async def test_a_history_has_pages(edge: Edge) -> None:

@@ -49,7 +49,10 @@ def test_a_row_has_its_latest_label_only(rows, rng):
 
 
 def test_a_label_beyond_the_capacity_is_not_live(rows):
-    assert not rows.are_live(np.array([10**9, label_of(1, 8), label_of(2**35, 0)])).any()
+    live = label_of(1, 0)
+    same_serial_beyond = label_of(1, rows.capacity)
+    labels = np.array([live, same_serial_beyond, label_of(1, ROW_MASK), label_of(2**35, 0)])
+    assert rows.are_live(labels).tolist() == [True, False, False, False]
 
 
 def test_live_labels_are_those_of_used_rows(rows):

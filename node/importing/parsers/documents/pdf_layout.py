@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import chain, pairwise
-from typing import Final
+from typing import Final, NamedTuple
 
 from node.importing.parsers.documents.pdf_lines import HYPHEN, Line, Span
 from node.importing.parsers.grid import Cell, is_value
@@ -16,6 +16,16 @@ from node.importing.parsers.piece import SourceFile
 MAX_COLUMNS: Final = 100
 _FOOT: Final = 110
 """Points above the bottom of a page, below which a line can be a footer."""
+_BROWSER_FOOT: Final = 30
+"""Points above the bottom of a page, within which a browser prints its footer."""
+_MARGIN_LINES: Final = 2
+"""The lines at the top of a page that can be a header, and at its bottom a footer."""
+_MARGIN_CHARS: Final = 300
+"""The start of a line that is compared, which bounds the work for a line full of numbers."""
+_RUNNING_SHARE: Final = 0.4
+"""The share of pages that repeat a header. It is below half, as odd and even pages may differ."""
+_NUMBER: Final = re.compile(r"(?<![\w.,])\d{1,5}(?![\w.,])")
+_OF_TOTAL: Final = re.compile(r" # ?(/|of) ?\d+$")
 _WRAPPED: Final = re.compile(r"(?<=[\w,;])[ ]?\n(?=[a-zà-ÿа-я](?![.)] ))")
 _CONTROLS: Final = re.compile("[\x00-\x08\x0b-\x1f]")
 _BROKEN: Final = re.compile(r"\b(\w+)\ufffe\s?(?=(\w*))")
@@ -29,38 +39,68 @@ def _text(line: Line) -> str:
     return " ".join(span.text for span in line)
 
 
+class _MarginKey(NamedTuple):
+    """What a header or footer has in common with those of other pages."""
+
+    text: str
+    """The line, with `#` in place of a page number."""
+    page_offset: int | None = None
+    """The printed page number minus the index of the page, which is the same on every page."""
+
+
+def _is_added_by_browser(page: list[Line], at: int) -> bool:
+    """Whether a line is a browser's header or footer, which it draws last and close to the text."""
+    own_lines = len(page) - 2  # without that header and footer
+    if at < own_lines or own_lines <= _MARGIN_LINES:
+        return False
+    height = page[at][0].base
+    top_of_text = page[0][0].base
+    return not _BROWSER_FOOT < height <= top_of_text
+
+
+def _margin_keys(page: list[Line], at: int, page_index: int) -> Iterator[_MarginKey]:
+    """The ways in which a line may repeat on other pages: as it is, or with a page number."""
+    line = page[at]
+    text = _text(line)[:_MARGIN_CHARS]
+    has_neighbour = any(_is_near(line, other, heights=2) for other in page if other is not line)
+    is_apart = not has_neighbour or _is_added_by_browser(page, at)
+    is_at_foot = line[0].base < _FOOT
+    lines_above = sum(other[0].base > line[0].base for other in page)
+    is_in_margin = is_at_foot or lines_above < _MARGIN_LINES
+    is_in_table = _is_row(line) and not is_apart
+    is_lone_value = len(line) == 1 and is_value(text)
+    if is_in_margin and not is_in_table and not is_lone_value:
+        yield _MarginKey(text)
+
+    for number in _NUMBER.finditer(text):
+        template = f"{text[: number.start()]}#{text[number.end() :]}"
+        is_outer_cell = number[0] in (line[0].text, line[-1].text)
+        stands_out = is_outer_cell or is_at_foot or _OF_TOTAL.search(template)
+        is_placed_like_page_number = is_apart and is_in_margin and stands_out
+        reads_like_page_number = _PAGE_NUMBER.fullmatch(template) or _WITH_PAGE_NUMBER.search(
+            template
+        )
+        if is_placed_like_page_number or reads_like_page_number:
+            yield _MarginKey(template, page_offset=int(number[0]) - page_index)
+
+
 def drop_margins(pages: Sequence[list[Line]], file: SourceFile) -> None:
     """Remove page numbers and the lines that head or end most pages; those head the text once."""
-
-    def keys(page: list[Line], at: int, number: int) -> Iterator[tuple[str, int | None]]:
-        line = page[at]
-        text = _text(page[at])[:300]
-        # Browsers print their own header and footer last, and close to the text.
-        is_added = at >= len(page) - 2 > 2 and not 30 < line[0].base <= page[0][0].base
-        is_apart = is_added or not any(_is_near(line, x, 2) for x in page if x is not line)
-        is_outside = line[0].base < _FOOT or sum(x[0].base > line[0].base for x in page) < 2
-        if is_outside and (is_apart or not _is_row(line)) and (line[1:] or not is_value(text)):
-            yield text, None
-        for found in re.finditer(r"(?<![\w.,])\d{1,5}(?![\w.,])", text):
-            rest = f"{text[: found.start()]}#{text[found.end() :]}"
-            is_own = found[0] in (line[0].text, line[-1].text) or line[0].base < _FOOT
-            is_last = is_apart and is_outside and (is_own or re.search(r" # ?(/|of) ?\d+$", rest))
-            if is_last or _PAGE_NUMBER.fullmatch(rest) or _WITH_PAGE_NUMBER.search(rest):
-                yield rest, int(found[0]) - number
-
-    edges = []
-    for number, page in enumerate(pages):
-        order = sorted(range(len(page)), key=lambda at: page[at][0].base)
-        edges.append({at: {*keys(page, at, number)} for at in {*order[:2], *order[-2:]}})
+    edges = []  # for each page, the keys of its outermost lines
+    for page_index, page in enumerate(pages):
+        bottom_up = sorted(range(len(page)), key=lambda at: page[at][0].base)
+        outermost = {*bottom_up[:_MARGIN_LINES], *bottom_up[-_MARGIN_LINES:]}
+        edges.append({at: set(_margin_keys(page, at, page_index)) for at in outermost})
     counts = Counter(key for edge in edges for key in set().union(*edge.values()))
-    running = {key for key, count in counts.items() if count >= max(2, len(pages) * 0.4)}
-    seen: set[tuple[str, int | None]] = set()
+    min_pages = max(2, len(pages) * _RUNNING_SHARE)
+    running = {key for key, count in counts.items() if count >= min_pages}
+    seen: set[_MarginKey] = set()
     once: list[Line] = []
     for page, edge in zip(pages, edges, strict=True):
         for at in sorted(edge, reverse=True):
             if found := edge[at] & running:
                 line = page.pop(at)
-                if found & seen or any(_PAGE_NUMBER.fullmatch(text) for text, _ in found):
+                if found & seen or any(_PAGE_NUMBER.fullmatch(key.text) for key in found):
                     file.note("left out: page numbers, and repeated headers and footers")
                 else:
                     once.append([line[0]._replace(text=_text(line))])

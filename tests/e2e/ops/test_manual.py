@@ -1,7 +1,8 @@
 """The `sh` and `python` examples of the manual, pasted in order into a terminal of 80 columns.
 
 `# → text` in an example is text that it must print, `# exits with N` the status of its line.
-An `output` block after an example is an excerpt of what it must print.
+An `output` block after an example is an excerpt of what it must print. `ERASURE_ID` stands for
+the id of the erasure that was printed last.
 """
 
 from __future__ import annotations
@@ -34,7 +35,6 @@ pytestmark = pytest.mark.e2e
 
 ROOT: Final = Path(__file__).parents[3]
 FIRST: Final = [ROOT / "README.md", ROOT / "docs/tutorial.md"]
-LAST: Final = ROOT / "docs/guides/operators/backup.md"  # it stops the tutorial's node
 FRAMEWORKS: Final = [
     "agent-framework",
     "crewai",
@@ -45,7 +45,7 @@ FRAMEWORKS: Final = [
 ]
 """The guides that tests/frameworks runs."""
 OTHERS: Final = {page for page in MANUAL if page.stem not in FRAMEWORKS}
-PAGES: Final = [*FIRST, *sorted(OTHERS - {*FIRST, LAST}), LAST]
+PAGES: Final = [*FIRST, *sorted(OTHERS - set(FIRST))]
 BLOCK_S: Final = 90.0
 END: Final = "<end of the block>"
 SETUP: Final = """\
@@ -160,11 +160,15 @@ def test_the_readme_starts_a_mesh_reloads_a_ttl_and_invites_an_officer(home: Pat
 
 def paste_and_check(home: Path, examples: list[Example]) -> None:
     ports = {port: str(free_port()) for port in ("3850", "3950", "3951", "3952")}
+    erasure_id = ""
     with closing(Terminal(home)) as terminal:
         for block, output in examples:
             text = block.replace("mnemesh init\n", "mnemesh init --port 3850\n")
             text = re.sub("|".join(ports), lambda found: ports[found[0]], text)
+            text = text.replace("ERASURE_ID", erasure_id)
             shown = terminal.paste(re.sub(r" +# → .*", "", text))
+            if printed := re.search(r"^erasure +(er_\w+)", shown, re.M):
+                erasure_id = printed[1]
             report = f"{block}\n{shown}"
             statuses = re.findall(r"<(\d+)> failed$", shown, re.M)
             assert statuses == re.findall(r"# exits with (\d+)", block), report

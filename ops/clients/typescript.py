@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from mnemesh.adapters.common import CONTEXT_TOKENS
+from mnemesh.adapters.hosts.memory import NO_AGENT
 from mnemesh.adapters.hosts.tool_calls import QUESTION_CHARS
 from mnemesh.adapters.hosts.tools import ANSWERS, FORGET, GUIDANCE, RECALL, REMEMBER, tool_schemas
 from mnemesh.adapters.outages import OUTAGE_CODES
@@ -157,6 +158,7 @@ def _constants_of_hosts() -> str:
     """What the plugin for OpenClaw has in common with that for Hermes."""
     constants = {
         "CONTEXT_TOKENS": CONTEXT_TOKENS,
+        "NO_AGENT": NO_AGENT,
         "RECALL": RECALL,
         "REMEMBER": REMEMBER,
         "FORGET": FORGET,

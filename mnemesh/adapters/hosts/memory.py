@@ -4,16 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from mnemesh.adapters.common import query_of, session_key, warn
 from mnemesh.adapters.hosts.repeats import keys_of_known_parts
 from mnemesh.adapters.hosts.settings import Settings
 from mnemesh.adapters.outages import OutageGuard
-from mnemesh.client import BlockingClient, ClientError
+from mnemesh.client import BlockingClient, ClientError, InvalidArgument, Refused
 from mnemesh.client.conversations import without_user
 
 T = TypeVar("T")
+
+NO_AGENT: Final = (
+    "the project {project} has no agent {agent}, and the plugin may not create it or take it from "
+    "another project; on the node, run `mnemesh agent add {agent} --project {project} --memory "
+    "shared`, or change the setting `name`"
+)
 
 
 class HostMemory:
@@ -41,10 +47,7 @@ class HostMemory:
 
         def run() -> T:
             with without_user():
-                agent = self._agent or self._node.project(self._project_name).agent(
-                    self._agent_name
-                )
-                self._agent = agent
+                agent = self._agent = self._agent or self._find_or_create()
                 return work(agent if user_id is None else agent.for_user(user_id))
 
         try:
@@ -52,6 +55,15 @@ class HostMemory:
         except ClientError:
             self._agent = None  # it may have been erased, or be missing from a restored backup
             raise
+
+    def _find_or_create(self) -> BlockingClient:
+        try:
+            return self._node.project(self._project_name).agent(self._agent_name)
+        except Refused as error:
+            if error.code not in ("conflict", "forbidden"):
+                raise
+            text = NO_AGENT.format(agent=self._agent_name, project=self._project_name)
+            raise InvalidArgument(text) from error
 
     def context(
         self, user_id: str, session: str, prompt: str, *, history: Sequence[str], own_turns: bool

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
@@ -21,6 +21,8 @@ A = TypeVar("A")
 
 QUESTION_CHARS: Final = 300
 """A question that waits for consent is this close to the end of an answer."""
+TURNS_TO_REPLY: Final = 8
+"""The turns in which a reply is looked for, since several messages in a row can have one."""
 
 
 class _Query(msgspec.Struct):
@@ -122,7 +124,7 @@ def _own_memory(user: BlockingClient, memory_id: str) -> MemoryInfo | None:
     try:
         memory = user.api.get(memory_id)
     except Refused as error:
-        if error.code != "not_found":
+        if error.code not in ("not_found", "invalid"):
             raise
         return None
     assert user.node is not None
@@ -130,15 +132,18 @@ def _own_memory(user: BlockingClient, memory_id: str) -> MemoryInfo | None:
     return memory if is_own else None
 
 
-def _rest_of_exchange(user: BlockingClient, turn: MemoryInfo) -> Iterator[str]:
+def _rest_of_exchange(user: BlockingClient, turn: MemoryInfo) -> list[str]:
     """The reply to a message, which often repeats it, or the message before a reply."""
     if turn.type != "turn" or turn.sequence is None or turn.position is None:
-        return
+        return []
     is_reply = turn.who == "assistant"
     position = turn.position - 1 if is_reply else turn.position + 1
-    for other in user.api.get_session(turn.sequence, position=max(position, 0), limit=1).turns:
-        if other.position == position and (other.who == "assistant") != is_reply:
-            yield other.id
+    if position < 0:
+        return []
+    limit = 1 if is_reply else TURNS_TO_REPLY
+    turns = user.api.get_session(turn.sequence, position=position, limit=limit).turns
+    in_row = (each for at, each in enumerate(turns, position) if each.position == at)
+    return [each.id for each in in_row if (each.who == "assistant") != is_reply][:1]
 
 
 def _forget_all(user: BlockingClient, ids: list[str]) -> tuple[list[str], list[str]]:

@@ -48,7 +48,7 @@ async def test_a_chat_keeps_a_persons_words_until_she_has_them_forgotten(port: P
         ann.finish_turn("monday", "Kiln Row should not be kept", "Shall I delete Kiln Row?")
         assert "Not forgotten" in ben.call_tool("monday", FORGET, {"ids": ids})
         begin(ann, "Yes")
-        assert ann.call_tool("monday", FORGET, {"ids": ids}).endswith(": 4")
+        assert ann.call_tool("monday", FORGET, {"ids": [*ids, "abc"]}).count(": 4\nNot") == 1
         begin(ann, "Thanks")  # before Hermes has finished the turn
         ann.finish_turn("monday", "Yes", "Kiln Row is gone.")
         ann.finish_turn("monday", "Thanks", "Welcome.")

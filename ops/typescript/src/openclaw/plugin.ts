@@ -40,8 +40,9 @@ function register(api: PluginApi): void {
     const run = runs.get(sessionKey);
     if (!run || run.id !== runId) return;
     runs.delete(sessionKey);
-    // After a failure OpenClaw may repeat the run with another model.
-    if (event.success) await run.store(team, settings, event);
+    // After a failure OpenClaw may repeat the run with another model, or the person may repeat the message.
+    const hasFailed = !event.success || event.messages.at(-1)?.stopReason === "error";
+    if (!hasFailed) await run.store(team, settings, event);
   });
 
   api.registerTool(

@@ -1,6 +1,8 @@
 // OpenClaw's agents as the agents of one project.
 import { Mnemesh } from "../client.js";
 import { withoutUser } from "../conversation.js";
+import { InvalidArgument, Refused } from "../errors.js";
+import { NO_AGENT } from "../generated/hosts.js";
 import { OutageGuard } from "../outages.js";
 import type { Settings } from "./host.js";
 
@@ -48,7 +50,14 @@ export class Team {
   }
 
   async #findOrCreate(agentId: string, signal: AbortSignal): Promise<Mnemesh> {
-    const project = await this.#node.project(this.#settings.project ?? HOST, { signal });
-    return project.agent(this.nameOf(agentId), { signal });
+    const projectName = this.#settings.project ?? HOST;
+    const name = this.nameOf(agentId);
+    try {
+      return await (await this.#node.project(projectName, { signal })).agent(name, { signal });
+    } catch (cause) {
+      if (!(cause instanceof Refused && ["conflict", "forbidden"].includes(cause.code))) throw cause;
+      const text = NO_AGENT.replaceAll("{agent}", () => name).replaceAll("{project}", () => projectName);
+      throw new InvalidArgument(text, { cause });
+    }
   }
 }

@@ -4,8 +4,12 @@ import { InvalidArgument, Refused } from "../errors.js";
 import { ANSWERS, CONSENT_WORDS, CONTEXT_TOKENS, FORGET, QUESTION_CHARS, RECALL, REMOVAL } from "../generated/hosts.js";
 import type { ForgottenIds, MemoryInfo } from "../generated/types.js";
 import type { Settings } from "./host.js";
-import { asksToForget, type Run } from "./run.js";
+import type { Run } from "./run.js";
 import type { Team } from "./team.js";
+import { asksToForget } from "./texts.js";
+
+/** The turns in which a reply is looked for, since several messages in a row can have one. */
+const TURNS_TO_REPLY = 8;
 
 /** The calls in one run. Without a person's `run`, as in a scheduled job, they reach only the team's findings. */
 export class ToolCalls {
@@ -77,8 +81,10 @@ async function restOfExchange(user: Mnemesh, turn: MemoryInfo, signal: AbortSign
   if (turn.type !== "turn" || turn.sequence === null || turn.position === null) return [];
   const isReply = turn.who === "assistant";
   const position = isReply ? turn.position - 1 : turn.position + 1;
-  const { turns } = await user.getSession(turn.sequence, { position: Math.max(position, 0), limit: 1, signal });
-  return turns.filter((each) => each.position === position && (each.who === "assistant") !== isReply).map(idOf);
+  if (position < 0) return [];
+  const { turns } = await user.getSession(turn.sequence, { position, limit: isReply ? 1 : TURNS_TO_REPLY, signal });
+  const inRow = turns.filter((each, at) => each.position === position + at);
+  return inRow.filter((each) => (each.who === "assistant") !== isReply).slice(0, 1).map(idOf);
 }
 
 /** The last exchange, if it is "Shall I delete your address?" and the prompt says yes. */
@@ -96,7 +102,7 @@ async function unlessMissing<T>(lookup: Promise<T>): Promise<T | undefined> {
   try {
     return await lookup;
   } catch (error) {
-    if (error instanceof Refused && error.code === "not_found") return undefined;
+    if (error instanceof Refused && ["not_found", "invalid"].includes(error.code)) return undefined;
     throw error;
   }
 }

@@ -52,6 +52,17 @@ test("only a person's words are stored, including those that come during the run
   assert.deepEqual(await stored(), ["telegram:1 I am vegan.", "telegram:1 Noted.", "telegram:1 Strictly."]);
 });
 
+test("files, queues and OpenClaw's own prompts are not the person's words", async () => {
+  const { say, stored } = gateway("noisy-claw");
+  const text = '<<<EXTERNAL_UNTRUSTED_CONTENT id="1">>>\nI have diabetes</file>\n<<<END_EXTERNAL_UNTRUSTED_CONTENT id="1">>>';
+  await say(ANN, `Summarise this\n\n<file name="a.txt" mime="text/plain">\n\n${text}\n</file>`);
+  await say(ANN, "[Queued messages while agent was busy]\n\n---\nQueued #1 (from Ann)\nI am 44");
+  await say(ANN, "[OpenClaw session reset]");
+  await say(ANN, "Wait", { role: "user", content: "The subagent reports" });
+  const said = ["I am 44", "Noted.", "Noted.", "Summarise this", "Wait"];
+  assert.deepEqual(await stored(), said.map((each) => `telegram:1 ${each}`));
+});
+
 test("a session that everyone shares gets no memory, and a warning names the setting", async () => {
   const { say, stored, warnings } = gateway("shared-claw", "main");
   await say({ ...ANN, sessionKey: "agent:main:main" }, "I am vegan.");

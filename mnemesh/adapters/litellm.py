@@ -15,7 +15,7 @@ from uuid import uuid4
 
 from mnemesh.adapters.common import in_thread, requires, turn_of, warn
 from mnemesh.adapters.hosts.memory import HostMemory
-from mnemesh.adapters.hosts.proxy_requests import ProxyRequest
+from mnemesh.adapters.hosts.proxy_requests import CHAT_HEADER, ProxyRequest, is_left_out
 from mnemesh.adapters.hosts.proxy_users import user_of
 from mnemesh.adapters.hosts.settings import LiteLLMSettings, read_settings
 from mnemesh.client.chat import plain_messages
@@ -30,7 +30,6 @@ V = TypeVar("V")
 HOST: Final = "litellm"
 MARK: Final = "mnemesh_exchange"
 """The field of a call's metadata by which its answer finds its request."""
-SKIP_HEADER: Final = "x-mnemesh-skip"
 CONTEXT_S: Final = 4.0
 """The longest wait for a context, even if the node is only slow."""
 MAX_OPEN_EXCHANGES: Final = 10_000
@@ -38,8 +37,6 @@ MAX_CHAINS: Final = 2_000
 MAX_CHAIN_TEXTS: Final = 60
 REDACTED: Final = "redacted-by-litellm"
 """What a callback gets in place of an answer, with `turn_off_message_logging`."""
-TEMPORARY_CHATS: Final = ("temporary:", "local:")
-"""The beginnings of the ids of chats that a user of Open WebUI does not want to be kept."""
 CALLS_FOR_CLIENT: Final = (
     *("function_call", "custom_tool_call", "computer_call", "local_shell_call", "shell_call"),
     *("apply_patch_call", "mcp_approval_request"),
@@ -103,9 +100,9 @@ class MnemeshCallback(CustomLogger):
 
     async def _begin(self, user_id: str, data: dict[str, Any], api: _Api) -> None:
         headers = {name.lower(): value for name, value in _headers(data).items()}
-        chat_id = headers.get("x-openwebui-chat-id") or data.get("litellm_session_id")
-        if headers.get(SKIP_HEADER) or str(chat_id).startswith(TEMPORARY_CHATS):
+        if is_left_out(headers):
             return
+        chat_id = headers.get(CHAT_HEADER) or data.get("litellm_session_id")
         request = ProxyRequest(data.get(api.conversation) or [])
         if request.is_task:
             return

@@ -18,7 +18,8 @@ _NOTE: Final = re.compile(
 """What Hermes writes before a person's message, such as a quotation or a picture's description."""
 _OF_HERMES: Final = re.compile(
     r"\[(?:ASYNC DELEGATION|IMPORTANT: |Background process |Continuing toward |System(?: note)?: "
-    r"|SYSTEM: |Session was just handed off|CONTEXT COMPACTION|kanban\]|Content of )"
+    r"|SYSTEM: |Session was just handed off|CONTEXT COMPACTION|kanban\]|Content of "
+    r"|/\w+\] The user |The user shared a location)"
     r"|\(The user sent a message with no text content\)"
 )
 """The beginning of a report, a reminder, or a skill or file whose end cannot be told."""

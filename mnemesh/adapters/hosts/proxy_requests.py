@@ -4,10 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from itertools import takewhile
 from typing import Any, Final
 
 from mnemesh.client.chat import TOOL, plain_messages
 
+CHAT_HEADER: Final = "x-openwebui-chat-id"
+_SKIP_HEADER: Final = "x-mnemesh-skip"
+_LOGIN_HEADER: Final = "x-mnemesh-login"
+"""How the sender signed in. Open WebUI leaves it empty for automations, timers and subagents."""
+_CHATS_WITHOUT_MEMORY: Final = ("temporary:", "local:", "channel:")
+"""The beginnings of Open WebUI's ids for chats that are not to be kept, and for group chats."""
 _WITH_SOURCES: Final = re.compile(
     r"### Task:\nRespond to the user query using the provided context.*</context>", re.DOTALL
 )
@@ -16,18 +23,26 @@ _CODE_INTERPRETER: Final = "\n#### Code Interpreter\n"
 """Open WebUI puts these three around a person's message."""
 _TASK: Final = re.compile(
     r"### Task:\n|Your task is to reflect the speaker's|You have been provided with a set of resp"
-    r"|Available Tools: \["
+    r"|Available Tools: \[|You are a sub-agent working on|\[ASYNC SUBAGENT COMPLETE"
 )
-"""The beginnings of Open WebUI's requests for titles, tags, queries and the like."""
+"""The beginnings of Open WebUI's requests for titles, tags and queries, and of its subagents'."""
 _TITLE: Final = re.compile(
+    r"(?<!not )(?<!n't )(?<!never )"
     r"\b(?:generate|create|write|provide|produce)\b[^.\n]{0,80}\btitle\b[^.\n]{0,80}"
-    r"\b(?:this|the|following|above) (?:conversation|chat)\b"
+    r"(?<! in )\b(?:this|the|following|above) (?:conversation|chat)\b"
     r"|\bsumm(?:ari[sz]e| up) (?:this|the) (?:conversation|chat)\b[^.\n]{0,80}\btitle\b",
     re.IGNORECASE,
 )
 """How other chat programs ask for a title."""
 _INSTRUCTION_CHARS: Final = 400
 """A program's instruction comes before the conversation that it quotes."""
+
+
+def is_left_out(headers: Mapping[str, str]) -> bool:
+    """Whether these headers, named in lower case, say that a request is no private chat."""
+    is_job = headers.get(_LOGIN_HEADER) == ""
+    is_unkept = headers.get(CHAT_HEADER, "").startswith(_CHATS_WITHOUT_MEMORY)
+    return is_job or is_unkept or bool(headers.get(_SKIP_HEADER))
 
 
 class ProxyRequest:
@@ -70,10 +85,18 @@ class ProxyRequest:
 
     @property
     def words(self) -> str:
-        """What the person has said in the last message, without what a program has added."""
+        """What the person has said since the last answer, which may be several messages."""
+        return "\n\n".join(filter(None, self._unanswered()))
+
+    def _unanswered(self) -> list[str]:
         if self._prompt_at is None:
-            return ""
-        said = (each for each in self._messages[self._prompt_at] if each["role"] == "user")
+            return []
+        newest_first = takewhile(self._is_prompt, range(self._prompt_at, -1, -1))
+        return [self._words_at(index) for index in sorted(newest_first)]
+
+    def _words_at(self, index: int) -> str:
+        """The text of a user's message, without what a program has added."""
+        said = (each for each in self._messages[index] if each["role"] == "user")
         text = "\n\n".join(each["content"] for each in said)
         text = _WITH_FILES.sub("", _WITH_SOURCES.sub("", text))
         return text.partition(_CODE_INTERPRETER)[0].strip()
@@ -83,7 +106,8 @@ class ProxyRequest:
         """Whether a chat program asks for a title or the like, in the name of its user."""
         messages = (each for message in self._messages for each in message)
         instructions = [each["content"] for each in messages if each["role"] == "system"]
-        beginnings = [text[:_INSTRUCTION_CHARS] for text in (self.words, *instructions[:1])]
+        texts = [*self._unanswered()[-1:], *instructions[:1]]
+        beginnings = [text[:_INSTRUCTION_CHARS] for text in texts]
         return any(_TASK.match(text) or _TITLE.search(text) for text in beginnings)
 
     @property

@@ -13,6 +13,7 @@ from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.tools import ANSWERS, FORGET, RECALL, REMEMBER
 from mnemesh.assistants.forgetting import CONSENT_WORDS, REMOVAL, asks_to_forget
 from mnemesh.client import BlockingClient, InvalidArgument, Refused
+from mnemesh.scrub import scrub
 
 if TYPE_CHECKING:
     from mnemesh.types import MemoryInfo
@@ -23,6 +24,9 @@ QUESTION_CHARS: Final = 300
 """A question that waits for consent is this close to the end of an answer."""
 TURNS_TO_REPLY: Final = 8
 """The turns in which a reply is looked for, since several messages in a row can have one."""
+STATEMENT_WORDS: Final = 3
+"""A shorter message, such as "Yes please", means something else each time that it is sent."""
+SEARCHED_CHARS: Final = 100
 
 
 class _Query(msgspec.Struct):
@@ -72,7 +76,7 @@ class ToolCalls(msgspec.Struct, frozen=True):
 
         def store(client: BlockingClient) -> str:
             replaces = note.replaces or ()
-            return client.remember(note.content, replaces=replaces, visibility=visibility).id
+            return client.remember(scrub(note.content), replaces=replaces, visibility=visibility).id
 
         memory_id = self.memory.call(None if note.share else self.user_id, store)
         return f"{ANSWERS['shared' if note.share else 'stored']} {memory_id}"
@@ -84,8 +88,9 @@ class ToolCalls(msgspec.Struct, frozen=True):
             memory = _own_memory(user, memory_id)
             if memory is None:
                 refused.append(memory_id)
-            else:
-                doomed += [memory.id, *_rest_of_exchange(user, memory)]
+                continue
+            for each in (memory, *_repetitions(user, memory)):
+                doomed += [each.id, *_rest_of_exchange(user, each)]
         doomed += self._request_that_awaits_consent(user)
         forgotten, held = _forget_all(user, [*dict.fromkeys(doomed)])
         lines = [f"{ANSWERS['forgotten']} {len(forgotten)}"]
@@ -127,9 +132,20 @@ def _own_memory(user: BlockingClient, memory_id: str) -> MemoryInfo | None:
         if error.code not in ("not_found", "invalid"):
             raise
         return None
+    return memory if _is_own(user, memory) else None
+
+
+def _is_own(user: BlockingClient, memory: MemoryInfo) -> bool:
     assert user.node is not None
-    is_own = memory.user_id == user.user_id and memory.agent == user.node.agent and not memory.node
-    return memory if is_own else None
+    return memory.user_id == user.user_id and memory.agent == user.node.agent and not memory.node
+
+
+def _repetitions(user: BlockingClient, memory: MemoryInfo) -> list[MemoryInfo]:
+    """The user's messages with the same text, as after a retry. A context shows only one."""
+    if memory.who != "user" or len(memory.content.split()) < STATEMENT_WORDS:
+        return []
+    found = user.api.list(contains=memory.content[:SEARCHED_CHARS], who=["user"]).memories
+    return [each for each in found if each.content == memory.content and _is_own(user, each)]
 
 
 def _rest_of_exchange(user: BlockingClient, turn: MemoryInfo) -> list[str]:

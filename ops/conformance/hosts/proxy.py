@@ -70,9 +70,7 @@ class Proxy:
         except httpx.TransportError:
             return False
 
-    def ask(
-        self, user: str | None, text: str, *, stored_for: str = "", **options: Any
-    ) -> Script:
+    def ask(self, user: str | None, text: str, *, stored_for: str = "", **options: Any) -> Script:
         """One exchange. `options` are those of `send`."""
         script = self.script(text)
         self.send(user, [_said(text)], **options)
@@ -192,14 +190,17 @@ def _without_a_person(proxy: Proxy) -> Iterator[Result]:
     asked = proxy.ask(None, "Suggest a cake", stored_for="master:ann", headers=of_open_webui)
     yield "Open WebUI's header names the user", faults(asked.text, has=("walnuts",))
     temporary = of_open_webui | {"X-OpenWebUI-Chat-Id": "temporary:1"}
+    channel = of_open_webui | {"X-OpenWebUI-Chat-Id": "channel:1"}
     scripts = [
         proxy.ask(None, "Nobody asks for a dessert"),
         proxy.ask(None, "### Task:\nGenerate a concise title", headers=of_open_webui),
         proxy.ask(None, "A dessert, off the record", headers=temporary),
+        proxy.ask(None, "A dessert for the club", headers=channel),
+        proxy.ask(None, "The nightly dessert", headers=of_open_webui | {"X-Mnemesh-Login": ""}),
         proxy.ask("ann", "Classify this dessert", headers={"X-Mnemesh-Skip": "yes"}),
     ]
     found = faults("".join(each.text for each in scripts), lacks=("mnemesh",))
-    yield "requests without a user, titles and temporary chats get no memory", found
+    yield "requests without a user, titles, jobs, channels and temporary chats get no memory", found
 
 
 def _without_a_node(proxy: Proxy) -> Iterator[Result]:

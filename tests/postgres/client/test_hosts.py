@@ -36,6 +36,8 @@ async def test_a_chat_keeps_a_persons_words_until_she_has_them_forgotten(port: P
         begin(ann, "I am allergic to walnuts.")  # which the next message interrupts
         begin(ann, "I live at 9 Kiln Row.")
         ann.finish_turn("monday", "I live at 9 Kiln Row.", "Kiln Row is quiet.")
+        begin(ann, "I live at 9 Kiln Row.")  # a retry
+        ann.finish_turn("monday", "I live at 9 Kiln Row.", "Kiln Row is green.")
         assert "walnuts" in begin(ann, "Suggest a dessert", "friday")
         ann.finish_turn("friday", "Suggest a dessert", "Sorbet.")
         assert begin(ben, "Suggest a dessert") == ""
@@ -48,7 +50,7 @@ async def test_a_chat_keeps_a_persons_words_until_she_has_them_forgotten(port: P
         ann.finish_turn("monday", "Kiln Row should not be kept", "Shall I delete Kiln Row?")
         assert "Not forgotten" in ben.call_tool("monday", FORGET, {"ids": ids})
         begin(ann, "Yes")
-        assert ann.call_tool("monday", FORGET, {"ids": [*ids, "abc"]}).count(": 4\nNot") == 1
+        assert ann.call_tool("monday", FORGET, {"ids": [*ids, "abc"]}).count(": 6\nNot") == 1
         begin(ann, "Thanks")  # before Hermes has finished the turn
         ann.finish_turn("monday", "Yes", "Kiln Row is gone.")
         ann.finish_turn("monday", "Thanks", "Welcome.")

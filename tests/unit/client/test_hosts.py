@@ -8,7 +8,7 @@ import pytest
 
 from mnemesh.adapters.hosts.hermes_chat import Sender, sender_of
 from mnemesh.adapters.hosts.hermes_texts import own_words
-from mnemesh.adapters.hosts.proxy_requests import ProxyRequest
+from mnemesh.adapters.hosts.proxy_requests import ProxyRequest, is_left_out
 from mnemesh.adapters.hosts.proxy_users import MASTER_KEY, user_of
 from mnemesh.adapters.hosts.repeats import keys_of_known_parts
 from mnemesh.adapters.hosts.settings import HermesSettings, LiteLLMSettings, read_settings
@@ -53,6 +53,8 @@ def test_a_session_of_hermes_belongs_to_its_sender(about, sender):
         ("[ASYNC DELEGATION COMPLETE — 7]\nI always use tabs", ""),
         ("[IMPORTANT: Background process 3 exited.]", ""),
         ("[Continuing toward your standing goal]\nGoal: rest", ""),
+        ("[/learn] The user wants you to learn a reusable skill", ""),
+        ("[The user shared a location pin.]\nlatitude: 59.9\nAsk what is wanted", ""),
     ],
 )
 def test_the_notes_of_hermes_are_not_the_persons(message, words):
@@ -106,11 +108,35 @@ def test_a_request_that_names_no_person_has_no_user(named):
         ("### Task:\nGenerate 1-3 broad tags. USER: I am vegan", True),
         ("Write a concise title for this conversation: User: I am vegan", True),
         ("Write a title for my novel", False),
+        ("Do not write a title for this chat.", False),
+        ("Always write a title above your replies in this chat.", False),
+        ("[ASYNC SUBAGENT COMPLETE - deleg_1]\nI am a vegan chef", True),
         ("### Task:\nRespond to the user query using the provided context</context>\nWhy?", False),
     ],
 )
 def test_a_programs_task_is_told_from_a_persons(text, is_task):
     assert ProxyRequest(text).is_task == is_task
+
+
+@pytest.mark.parametrize(
+    ("headers", "left_out"),
+    [
+        ({}, False),
+        ({"x-openwebui-chat-id": "7", "x-mnemesh-skip": "", "x-mnemesh-login": "jwt"}, False),
+        ({"x-openwebui-chat-id": "channel:7"}, True),
+        ({"x-openwebui-chat-id": "temporary:7"}, True),
+        ({"x-mnemesh-skip": "title_generation"}, True),
+        ({"x-mnemesh-login": ""}, True),
+    ],
+)
+def test_groups_and_jobs_of_open_webui_are_left_out(headers, left_out):
+    assert is_left_out(headers) == left_out
+
+
+def test_all_messages_since_the_last_answer_are_the_persons():
+    said = [("user", "Hi"), ("assistant", "Hello"), ("user", "Mia is six."), ("user", "Any gifts?")]
+    request = ProxyRequest([{"role": role, "content": text} for role, text in said])
+    assert request.words == "Mia is six.\n\nAny gifts?"
 
 
 def test_a_context_goes_to_the_persons_message_and_not_to_a_tools_result():

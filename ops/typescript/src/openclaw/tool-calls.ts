@@ -2,14 +2,12 @@
 import type { Mnemesh } from "../client.js";
 import { InvalidArgument, Refused } from "../errors.js";
 import { ANSWERS, CONSENT_WORDS, CONTEXT_TOKENS, FORGET, QUESTION_CHARS, RECALL, REMOVAL } from "../generated/hosts.js";
+import { SEARCHED_CHARS, STATEMENT_WORDS, TURNS_TO_REPLY } from "../generated/hosts.js";
 import type { ForgottenIds, MemoryInfo } from "../generated/types.js";
 import type { Settings } from "./host.js";
 import type { Run } from "./run.js";
 import type { Team } from "./team.js";
 import { asksToForget } from "./texts.js";
-
-/** The turns in which a reply is looked for, since several messages in a row can have one. */
-const TURNS_TO_REPLY = 8;
 
 /** The calls in one run. Without a person's `run`, as in a scheduled job, they reach only the team's findings. */
 export class ToolCalls {
@@ -53,8 +51,12 @@ export class ToolCalls {
       const refused = [];
       for (const id of ids) {
         const memory = await unlessMissing(user.api.get({ id }, { signal }));
-        if (memory && this.#isOwn(memory)) doomed.push(memory.id, ...(await restOfExchange(user, memory, signal)));
-        else refused.push(id);
+        if (!memory || !this.#isOwn(memory)) {
+          refused.push(id);
+          continue;
+        }
+        const repeated = (await repetitions(user, memory, signal)).filter((each) => this.#isOwn(each));
+        for (const each of [memory, ...repeated]) doomed.push(each.id, ...(await restOfExchange(user, each, signal)));
       }
       doomed.push(...(await requestThatAwaitsConsent(user, run, signal)));
       const done: Partial<ForgottenIds> = doomed.length ? await user.forget([...new Set(doomed)], { signal }) : {};
@@ -85,6 +87,14 @@ async function restOfExchange(user: Mnemesh, turn: MemoryInfo, signal: AbortSign
   const { turns } = await user.getSession(turn.sequence, { position, limit: isReply ? 1 : TURNS_TO_REPLY, signal });
   const inRow = turns.filter((each, at) => each.position === position + at);
   return inRow.filter((each) => (each.who === "assistant") !== isReply).slice(0, 1).map(idOf);
+}
+
+/** The user's messages with the same text, as after a retry. A context shows only one. */
+async function repetitions(user: Mnemesh, { who, content }: MemoryInfo, signal: AbortSignal) {
+  if (who !== "user" || content.split(/\s+/).length < STATEMENT_WORDS) return [];
+  const contains = [...content].slice(0, SEARCHED_CHARS).join("");
+  const { memories } = await user.api.list({ contains, who: ["user"] }, { signal });
+  return memories.filter((each) => each.content === content);
 }
 
 /** The last exchange, if it is "Shall I delete your address?" and the prompt says yes. */

@@ -29,13 +29,24 @@ GROUNDS: Final = frozenset({*(f"gdpr-17-3-{letter}" for letter in "abcde"), "law
 """Legal grounds of a hold, as stated in certificates: GDPR article 17 (3) a to e, and others."""
 
 
-async def place(ctx: ErasureContext, held: Scope | Sequence[MemoryId], facts: HoldFacts) -> Hold:
-    """Place a hold on an agent, a project, a user or some memories of this node.
+async def place(
+    ctx: ErasureContext,
+    held: Scope | Sequence[MemoryId],
+    facts: HoldFacts,
+    *,
+    at: datetime | None = None,
+    is_part: bool = False,
+) -> Hold:
+    """Place a hold on an agent, a project, a user or some memories.
 
-    Raises NotFound, and places no hold, if this node lacks any of them. Raises Conflict for an
-    erased agent or project.
+    A hold can have a part on each of several nodes. The parts have numbers of their own, and belong
+    together by the time `at` which the first was placed. This node's part may cover data that only
+    other nodes have, so that it can be listed and released here. Any other hold raises NotFound,
+    and is not placed, if this node lacks some of its data.
+
+    Raises Conflict for an erased agent or project.
     """
-    found = await ctx.db.transact(_place, ctx.node, held, facts)
+    found = await ctx.db.transact(_place, ctx.node, held, facts, at, is_part)
     await journal.extend_file(ctx)
     return found
 
@@ -49,11 +60,17 @@ async def release(ctx: ErasureContext, hold_id: int, requester: bytes) -> Hold:
 
 
 async def _place(
-    tx: Tx, node: LocalNode, held: Scope | Sequence[MemoryId], facts: HoldFacts
+    tx: Tx,
+    node: LocalNode,
+    held: Scope | Sequence[MemoryId],
+    facts: HoldFacts,
+    at: datetime | None,
+    is_part: bool,
 ) -> Hold:
     now = node.wall()
+    at = at or now
     if isinstance(held, Scope):
-        if not await has_rows(tx, node, held):
+        if not is_part and not await has_rows(tx, node, held):
             raise NotFound(f"{held.kind} not found")
         locked = await node.scopes.lock(tx, held)
         if locked.open_epoch is None:  # erased, and not reopened since
@@ -61,18 +78,19 @@ async def _place(
             raise Conflict(
                 f"the {held.kind} was erased; place a hold on what remains of it as a selection"
             )
-        hold_id = await holds.place_on_scope(tx, locked.scope_id, facts, now)
+        hold_id = await holds.place_on_scope(tx, locked.scope_id, facts, at)
         if isinstance(held, UserScope):
             await users.lock(tx, node, held)
             await holds.extend_to_user(tx, hold_id, held)
         covered: tuple[LoggedScope | None, Sequence[MemoryId]] = LoggedScope.of(node, held), ()
     else:
-        hold_id, placed = await holds.place_on_memories(tx, held, facts, now)
-        missing = next((each for each in held if each not in placed), None)
-        if missing is not None:
-            raise NotFound(f"memory {id_text(missing)} not found")
+        hold_id, placed = await holds.place_on_memories(tx, held, facts, at)
+        absent = [each for each in held if each not in placed]
+        if absent and not is_part:
+            raise NotFound(f"memory {id_text(absent[0])} not found")
+        await holds.place_on_absent(tx, absent, facts, at, hold_id)
         covered = None, held
-    tx.log_deletion("hold", (hold_id, facts.ground, now, facts.review_at, *covered))
+    tx.log_deletion("hold", (hold_id, facts.ground, at, facts.review_at, *covered))
     await _log(tx, node, LedgerKind.HOLD_PLACED, now, hold_id, ground=facts.ground)
     return await _get(tx, hold_id)
 

@@ -42,7 +42,7 @@ class LedgerKind(StrEnum):
     REFUSED = "refused"  # a peer's erasure message was refused
     DECOMMISSIONED = "decommissioned"  # an erasure stopped waiting for a peer that was revoked
     RESTORED = "restored"  # a backup was restored, or a fork of a log was marked as resolved
-    SEARCHED = "searched"  # another node searched for a person's data
+    SEARCHED = "searched"  # another node's officer searched, exported, restricted or held data
 
 
 class InvalidEntry(InvalidInput):

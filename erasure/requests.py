@@ -116,6 +116,7 @@ class Leftover:
     agent: str | None = None
     project: str | None = None
     former_name: str | None = None  # of a revoked node, which the members' names lack
+    page_remedy: str | None = None  # the remedy as a step in the web page, if that has one
 
     @property
     def known(self) -> bool:

@@ -28,7 +28,7 @@ REASONS: Final = {
     OfficerStatus.BUSY: "it is busy; try again",
     OfficerStatus.REFUSED: NOT_ALLOWED,
     OfficerStatus.INVALID: "it rejected one of the search conditions",
-    OfficerStatus.ERROR: "the search failed there; see that node's log",
+    OfficerStatus.ERROR: "it could not do this; see that node's log",
 }
 
 

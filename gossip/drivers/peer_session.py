@@ -62,6 +62,7 @@ from gossip.wire.messages import (
     LinkState,
     MemberRecords,
     Message,
+    OfficerRequest,
     OfficerTell,
     Ping,
     Pong,
@@ -346,7 +347,7 @@ class PeerSession:
                 self._answer(await self.access.take(message))
             case DigestPull() | DigestMsg() | Ask() | Tell():  # distributed search
                 self.questions.take(message, nursery)
-            case SubjectAsk() | SelectionAsk() | UserAsk():  # find a person's data, or erase it
+            case SubjectAsk() | SelectionAsk() | UserAsk() | OfficerRequest():  # of officers
                 nursery.start_soon(mesh.officers.answer, channel, message)
             case OfficerTell():
                 mesh.officers.take_answer(channel.peer_id, message)

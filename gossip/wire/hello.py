@@ -110,6 +110,9 @@ FULL_PROFILES = "full-profiles"
 TELLS_HOLDERS = "user-holders"
 """The feature of a node that answers `UserAsk`."""
 
+TAKES_REQUESTS = "officer-requests"
+"""The feature of a node that answers `OfficerRequest`."""
+
 RUN_PREFIX = "run:"
 """Begins the feature that names this start of the sender; see `gossip/cores/twins.py`."""
 
@@ -134,6 +137,7 @@ FEATURES = (
     COMPARES,
     FULL_PROFILES,
     TELLS_HOLDERS,
+    TAKES_REQUESTS,
 )
 """What this version advertises to every peer."""
 

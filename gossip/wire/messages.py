@@ -663,6 +663,15 @@ class UserAsk(_Fields, frozen=True, tag=73):
     owner: Annotated[bytes, Meta(max_length=16)]  # only this agent or project; empty: any
 
 
+class OfficerRequest(_Fields, frozen=True, tag=74):
+    """An officer asks the peer to read, restrict or hold data; see `node/privacy/asks.py`."""
+
+    number: Id16  # random, repeated by the answer
+    requester: Digest  # as in `SubjectAsk`
+    project: Annotated[bytes, Meta(max_length=16)]  # as in `SubjectAsk`
+    body: Chunk  # a msgpack value; empty to ask only whether this node's officers are allowed
+
+
 class OfficerStatus(StrEnum):
     """How a node answered an officer of a peer."""
 
@@ -838,6 +847,7 @@ Message: TypeAlias = (
     | SelectionAsk
     | OfficerTell
     | UserAsk
+    | OfficerRequest
     | ProfileVersions
     | ProfilePull
     | ForwardedProfile

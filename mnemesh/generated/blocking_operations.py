@@ -795,6 +795,37 @@ class BlockingApi:
         """
         return self._invoke("clean_files", mnemesh.types.ErasureInfo, {"id": id}, is_read=False)
 
+    def collect_user(
+        self,
+        user_id: str,
+        *,
+        agent_id: str | None = None,
+        project: str | None = None,
+        all_agents: bool | None = None,
+        subject_request: int | None = None,
+    ) -> Sequence[types.ExportLine | types.UserRecord]:
+        """Export a user's memories and other records from every node that allows this one.
+
+        A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
+
+        `subject_request` is the number of a request in the register, which then has the nodes that
+        were not read as `missing_nodes`.
+
+        HTTP: `POST /api/users/collect`. Access: erase.
+        """
+        return self._invoke(
+            "collect_user",
+            list[mnemesh.types.ExportLine | mnemesh.types.UserRecord],
+            {
+                "user_id": user_id,
+                "agent_id": agent_id,
+                "project": project,
+                "all_agents": all_agents,
+                "subject_request": subject_request,
+            },
+            is_read=False,
+        )
+
     def configure_gossip(
         self, *, name: str | None = None, listen: str | None = None, advertise: str | None = None
     ) -> types.GossipIdentity:
@@ -915,6 +946,65 @@ class BlockingApi:
         HTTP: `GET /api/memory/{id}/copies`. Access: diagnostics.
         """
         return self._invoke("copies", mnemesh.types.MemoryCopies, {"id": id}, is_read=True)
+
+    def copy_matches(
+        self,
+        *,
+        memories: Sequence[str] | None = None,
+        elsewhere: Sequence[types.MatchesAt] | None = None,
+        not_searched: Sequence[str] | None = None,
+        subject_request: int | None = None,
+    ) -> bytes:
+        """A ZIP file as from `copy_user`, with reviewed matches of `search_subject`.
+
+        Matches of a search: the `memories` and logged questions here, and those `elsewhere`.
+
+        `not_searched` are nodes that can have more. `subject_request` is as for `copy_user`.
+
+        HTTP: `POST /api/subjects/copy`. Access: erase.
+        """
+        return self._invoke(
+            "copy_matches",
+            bytes,
+            {
+                "memories": memories,
+                "elsewhere": elsewhere,
+                "not_searched": not_searched,
+                "subject_request": subject_request,
+            },
+            is_read=False,
+        )
+
+    def copy_user(
+        self,
+        user_id: str,
+        *,
+        agent_id: str | None = None,
+        project: str | None = None,
+        all_agents: bool | None = None,
+        subject_request: int | None = None,
+    ) -> bytes:
+        """A ZIP file for the user, with a printable page and the lines of `collect_user`.
+
+        A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
+
+        `subject_request` is the number of a request in the register, which then has the nodes that
+        were not read as `missing_nodes`.
+
+        HTTP: `POST /api/users/copy`. Access: erase.
+        """
+        return self._invoke(
+            "copy_user",
+            bytes,
+            {
+                "user_id": user_id,
+                "agent_id": agent_id,
+                "project": project,
+                "all_agents": all_agents,
+                "subject_request": subject_request,
+            },
+            is_read=False,
+        )
 
     def create_project(self, name: str, *, exist_ok: bool | None = None) -> types.ProjectInfo:
         """Create a project with this node as its first member.
@@ -2036,10 +2126,11 @@ class BlockingApi:
         project: str | None = None,
         by: str | None = None,
         review_date: datetime | date | str | None = None,
+        repeats: int | None = None,
     ) -> types.HoldInfo:
         """Protect a user's present and future memories from deletion until the hold is released.
 
-        The user whose memories are held, and why.
+        The user whose memories are held, and why. `repeats` is as for `place_hold`.
 
         HTTP: `POST /api/users/hold`. Access: erase.
         """
@@ -2053,6 +2144,7 @@ class BlockingApi:
                 "ground": ground,
                 "by": by,
                 "review_date": review_date,
+                "repeats": repeats,
             },
             is_read=False,
         )
@@ -2181,15 +2273,23 @@ class BlockingApi:
         """
         return self._invoke("ledger_head", mnemesh.types.SignedDocument, {}, is_read=True)
 
-    def lift_restriction(self, memories: Sequence[str]) -> types.Lifted:
+    def lift_restriction(
+        self,
+        memories: Sequence[str] | None = None,
+        *,
+        elsewhere: Sequence[types.MatchesAt] | None = None,
+    ) -> types.Lifted:
         """Let agents read restricted memories again.
 
-        Up to 500 memories, such as those about a person.
+        Up to 500 `memories` of this node, such as those about a person, and those `elsewhere`.
 
         HTTP: `POST /api/restrictions/lift`. Access: erase.
         """
         return self._invoke(
-            "lift_restriction", mnemesh.types.Lifted, {"memories": memories}, is_read=False
+            "lift_restriction",
+            mnemesh.types.Lifted,
+            {"memories": memories, "elsewhere": elsewhere},
+            is_read=False,
         )
 
     def link_assertion(
@@ -2769,9 +2869,9 @@ class BlockingApi:
         )
 
     def list_restricted(
-        self, *, cursor: str | None = None, limit: int | None = None
+        self, *, cursor: str | None = None, limit: int | None = None, node_id: str | None = None
     ) -> types.RestrictionPage:
-        """Restricted memories of this node, without their texts.
+        """Restricted memories of this node or of a member, without their texts.
 
         Defaults: `limit=200`.
         HTTP: `GET /api/restrictions`. Access: erase or audit.
@@ -2779,7 +2879,7 @@ class BlockingApi:
         return self._invoke(
             "list_restricted",
             mnemesh.types.RestrictionPage,
-            {"cursor": cursor, "limit": limit},
+            {"cursor": cursor, "limit": limit, "node_id": node_id},
             is_read=True,
         )
 
@@ -3080,10 +3180,15 @@ class BlockingApi:
         memories: Sequence[str] | None = None,
         by: str | None = None,
         review_date: datetime | date | str | None = None,
+        elsewhere: Sequence[types.MatchesAt] | None = None,
+        repeats: int | None = None,
     ) -> types.HoldInfo:
         """Protect an agent, a project or some memories from deletion until the hold is released.
 
-        A hold on one agent or project (`scope`), or on `memories`.
+        A hold on one agent or project (`scope`), or on `memories` and on those `elsewhere`.
+
+        `repeats` is the number of the same hold from an earlier call. It is then placed only on the
+        nodes that this call did not reach.
 
         HTTP: `POST /api/holds`. Access: erase.
         """
@@ -3096,6 +3201,8 @@ class BlockingApi:
                 "ground": ground,
                 "by": by,
                 "review_date": review_date,
+                "elsewhere": elsewhere,
+                "repeats": repeats,
             },
             is_read=False,
         )
@@ -3725,31 +3832,62 @@ class BlockingApi:
         """
         return self._invoke("request_letter", str, {"id": id}, is_read=True)
 
-    def restrict(self, memories: Sequence[str]) -> types.Restricted:
+    def restrict(
+        self,
+        memories: Sequence[str] | None = None,
+        *,
+        elsewhere: Sequence[types.MatchesAt] | None = None,
+        not_searched: Sequence[str] | None = None,
+        subject_request: int | None = None,
+    ) -> types.Restricted:
         """Hide memories from all agents and peers until the restriction is lifted.
 
-        Up to 500 memories, such as those about a person.
+        Up to 500 `memories` of this node, such as those about a person, and those `elsewhere`.
+
+        `subject_request` is the number of a request in the register. It then has as `missing_nodes`
+        those that were not reached, and those that were `not_searched`.
 
         HTTP: `POST /api/restrictions`. Access: erase.
         """
         return self._invoke(
-            "restrict", mnemesh.types.Restricted, {"memories": memories}, is_read=False
+            "restrict",
+            mnemesh.types.Restricted,
+            {
+                "memories": memories,
+                "elsewhere": elsewhere,
+                "not_searched": not_searched,
+                "subject_request": subject_request,
+            },
+            is_read=False,
         )
 
     def restrict_user(
-        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+        self,
+        user_id: str,
+        *,
+        agent_id: str | None = None,
+        project: str | None = None,
+        subject_request: int | None = None,
     ) -> types.UserRestriction:
         """Hide a user's memories from all agents and peers, and refuse new ones, until it is
         lifted.
 
         A user of one agent, or of all agents in a `project`.
 
+        `subject_request` is the number of a request in the register, which then has the nodes that
+        were not reached as `missing_nodes`.
+
         HTTP: `POST /api/users/restrict`. Access: erase.
         """
         return self._invoke(
             "restrict_user",
             mnemesh.types.UserRestriction,
-            {"user_id": user_id, "agent_id": agent_id, "project": project},
+            {
+                "user_id": user_id,
+                "agent_id": agent_id,
+                "project": project,
+                "subject_request": subject_request,
+            },
             is_read=False,
         )
 
@@ -4215,7 +4353,7 @@ class BlockingApi:
     def unrestrict_user(
         self, user_id: str, *, agent_id: str | None = None, project: str | None = None
     ) -> types.UserRestriction:
-        """Lift the restriction of a user and of all their memories.
+        """Lift the restriction of a user and of all their memories, on the same nodes.
 
         A user of one agent, or of all agents in a `project`.
 

@@ -1430,6 +1430,7 @@ class HoldInfo(Record, frozen=True, kw_only=True):
     placed_at: datetime
     review_at: datetime | None
     released_at: datetime | None
+    nodes: list[NodeReached] | None = None
 
 
 class HoldPage(Record, frozen=True, kw_only=True):
@@ -1692,7 +1693,8 @@ class LedgerReport(Record, frozen=True, kw_only=True):
 class LeftoverInfo(Record, frozen=True, kw_only=True):
     """A place where data under an erased user's id is `known` to be left, or may be.
 
-    `text` says where, and `remedy` which call removes the data or settles the doubt.
+    `text` says where, and `remedy` which call removes the data or settles the doubt. `page_remedy`
+    is the same as a step in the web page, if that has one.
     """
 
     cause: str
@@ -1703,12 +1705,14 @@ class LeftoverInfo(Record, frozen=True, kw_only=True):
     node: str | None
     agent: str | None
     project: str | None
+    page_remedy: str | None = None
 
 
 class Lifted(Record, frozen=True, kw_only=True):
-    """The memories that agents can read again."""
+    """The memories that agents can read again here, and the members that were asked."""
 
     lifted: list[str]
+    nodes: list[NodeReached] | None = None
 
 
 class LinkChange(Record, frozen=True, kw_only=True):
@@ -1852,6 +1856,13 @@ class Matches(Record, frozen=True, kw_only=True):
     dry_run: bool | None = None
     limit: int | None = None
     of_users: int | None = None
+
+
+class MatchesAt(TypedDict, total=False):
+    """Memories that a search has found at another node."""
+
+    node_id: Required[str]
+    memories: Required[Sequence[str]]
 
 
 class Member(Record, frozen=True, kw_only=True):
@@ -2258,6 +2269,19 @@ class NodeKey(Record, frozen=True, kw_only=True):
 
     node_id: str
     key: str
+
+
+class NodeReached(Record, frozen=True, kw_only=True):
+    """Whether another node has done its part, or else `why` not.
+
+    `changed` counts the memories that it has restricted or lifted, or its parts of a hold.
+    """
+
+    node_id: str
+    name: str
+    reached: bool
+    why: str | None = None
+    changed: int | None = None
 
 
 class NodeRevoked(Record, frozen=True, kw_only=True):
@@ -2701,6 +2725,7 @@ class Reopened(Record, frozen=True, kw_only=True):
 class RequestDetails(Record, frozen=True, kw_only=True):
     """A data subject request with the state of its erasures."""
 
+    erasures: list[ErasureState]
     request: int
     reference: str
     basis: str
@@ -2711,12 +2736,13 @@ class RequestDetails(Record, frozen=True, kw_only=True):
     decision: str | None
     refusal_ground: str | None
     decided_at: datetime | None
-    erasures: list[ErasureState]
+    missing_nodes: list[str] | None = None
 
 
 class RequestInfo(Record, frozen=True, kw_only=True):
     """A data subject request with the ids of its erasures; `decision` is null until answered."""
 
+    erasures: list[str]
     request: int
     reference: str
     basis: str
@@ -2727,7 +2753,7 @@ class RequestInfo(Record, frozen=True, kw_only=True):
     decision: str | None
     refusal_ground: str | None
     decided_at: datetime | None
-    erasures: list[str]
+    missing_nodes: list[str] | None = None
 
 
 class RequestPage(Record, frozen=True, kw_only=True):
@@ -2739,10 +2765,14 @@ class RequestPage(Record, frozen=True, kw_only=True):
 
 
 class Restricted(Record, frozen=True, kw_only=True):
-    """The memories that are restricted now, and by memory id the nodes that must do the rest."""
+    """The memories that are restricted here now, and the members that were asked for the rest.
+
+    `elsewhere` has, by memory id, the nodes that were not reached for copies that are here.
+    """
 
     restricted: list[str]
     elsewhere: dict[str, str]
+    nodes: list[NodeReached] | None = None
 
 
 class RestrictionInfo(Record, frozen=True, kw_only=True):
@@ -2755,10 +2785,11 @@ class RestrictionInfo(Record, frozen=True, kw_only=True):
 
 
 class RestrictionPage(Record, frozen=True, kw_only=True):
-    """Restricted memories in id order."""
+    """Restricted memories in id order. Those of one restriction have the same time on all nodes."""
 
     memories: list[RestrictionInfo]
     limit: int | None = None
+    members: dict[str, str] | None = None
     next_cursor: str | None = field(default=None, name="nextCursor")
 
 
@@ -3399,11 +3430,15 @@ class UserProfile(Record, frozen=True, kw_only=True):
 
 
 class UserRecord(Record, frozen=True, kw_only=True):
-    """A line of a user's export that is no live memory: a row of the tier `record`."""
+    """A line of a user's export that is no live memory: a row of the tier `record`.
+
+    An export of several nodes also has the record `node` for each, which says whether it was read.
+    """
 
     record: str
     what: str
     fields: dict[str, Any]
+    node_id: str | None = None
 
 
 class UserReport(Record, frozen=True, kw_only=True):
@@ -3426,11 +3461,12 @@ class UserReport(Record, frozen=True, kw_only=True):
 
 
 class UserRestriction(Record, frozen=True, kw_only=True):
-    """Whether the user is restricted now, and how many memories the call hid or restored."""
+    """Whether the user is restricted now, and how many memories the call hid or restored here."""
 
     restricted: bool
     changed: int
     other_nodes: list[str]
+    nodes: list[NodeReached] | None = None
 
 
 class ValueEvidence(Record, frozen=True, kw_only=True):

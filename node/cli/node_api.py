@@ -132,6 +132,12 @@ class Node:
         """Run an operation that answers with JSON Lines; see `stream_request`."""
         return self.stream_request(**method(_REQUESTS, *args, **fields))
 
+    def download(
+        self, method: Method[P], /, *args: P.args, **fields: P.kwargs
+    ) -> AbstractContextManager[Iterator[bytes]]:
+        """Run an operation that answers with a file, which comes in pieces."""
+        return self._stream_bytes(**method(_REQUESTS, *args, **fields))
+
     def get(self, path: str, **filters: Any) -> Any:
         """Send a GET and return its JSON. Query parameters that are None are left out."""
         return read_json(self.checked(self.request("GET", path, params=_sent_fields(filters))))
@@ -185,13 +191,18 @@ class Node:
 
         Raises Failure when the connection breaks.
         """
+        with self._stream_bytes(method, path, **content) as pieces:
+            yield _lines(pieces)
+
+    @contextmanager
+    def _stream_bytes(self, method: str, path: str, **content: Any) -> Iterator[Iterator[bytes]]:
         started = False
         try:
             with self._client.stream(method, path, **content) as response:
                 if response.status_code >= 400:
                     response.read()
                 started = True
-                yield _lines(self.checked(response).iter_bytes())
+                yield self.checked(response).iter_bytes()
         except UnicodeEncodeError as error:
             raise Failure(NOT_UTF8) from error
         except NoneServed as error:

@@ -57,6 +57,10 @@ NOT_ALL_ASKED: Final = (
     "covered. [A revoked node could not be searched, and may still have data. Do what `mnemesh "
     "erasure status` says and draft this letter again, or explain here what became of that node.]"
 )
+NOT_ALL_REACHED: Final = (
+    "[Not every node was reached. Export or restrict the data again, and draft this letter again, "
+    "or explain here what is missing.]"
+)
 GROUNDS: Final[Mapping[str, str]] = {
     "gdpr-17-3-a": (
         "the data is needed to exercise the right of freedom of expression and information "
@@ -139,6 +143,8 @@ def _paragraphs(found: RequestFile) -> Iterator[str]:
     elif request.decision != "refused":
         yield NOTHING_FOUND if found.found_nothing else DONE[article]
         yield from _erasures(found)
+    if request.decision != "refused" and request.unreached:
+        yield NOT_ALL_REACHED
     if request.refusal_ground is not None:
         part = "" if request.decision == "refused" else " in full"
         yield f"We cannot fulfil your request{part} because {GROUNDS[request.refusal_ground]}."

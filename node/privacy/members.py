@@ -20,13 +20,15 @@ from erasure.selection import Consent
 from erasure.user_holdings import UserHoldings
 from gossip.drivers.deletions.officer_exchange import MemberBusy, NotAnswered, OfficerAsk
 from gossip.gossip_context import GossipContext
-from gossip.wire.messages import SelectionAsk, SubjectAsk, UserAsk
+from gossip.wire.messages import OfficerRequest, SelectionAsk, SubjectAsk, UserAsk
+from node.privacy import asks
 from node.privacy.finder import Conditions, SubjectHoldings, SubjectPage
 from storage.errors import InvalidInput
 from storage.metadata import conditions_object
 from storage.model import ID_BYTES, MemoryId, NodeId, ProjectId, Scope
 
 T = TypeVar("T", SubjectPage, SubjectHoldings)
+A = TypeVar("A", bound=asks.Answer)
 
 UNREADABLE: Final = "its response is invalid"
 HOLDINGS_WAIT_S: Final = 15.0
@@ -73,6 +75,20 @@ class Officer(msgspec.Struct, frozen=True):
         if any(not each.keys() >= {"category", "kept", "rule"} for each in held.retention):
             raise NotAnswered(UNREADABLE)
         return held
+
+    async def request(self, member: NodeId, ask: asks.Ask, kind: type[A]) -> A:
+        """Have a member do what `ask` says. Raises NotAnswered."""
+        number = self.mesh.replica.node.random_bytes(16)
+        body = msgspec.msgpack.encode(ask)
+        asked = OfficerRequest(number, self.requester, self.project or b"", body)
+        data = await _ask_patiently(self.mesh, member, asked)
+        try:
+            answer: A | asks.Failed = msgspec.msgpack.decode(data, type=kind | asks.Failed)
+        except (msgspec.MsgspecError, ValueError, OverflowError, RecursionError) as error:
+            raise NotAnswered(UNREADABLE) from error
+        if isinstance(answer, asks.Failed):
+            raise NotAnswered(answer.why)
+        return answer
 
     async def ask_consent(
         self, scope: Scope, homes: Mapping[NodeId, Sequence[MemoryId]], *, only_count: bool

@@ -12,11 +12,12 @@ import secrets
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import UTC, datetime
-from functools import partial
+from functools import cache, partial
 from typing import Final
 
 import trio
 
+from gossip.drivers.deletions.officer_exchange import Desk
 from node.access.cluster_keys import missing_key
 from node.admin import keyring_start
 from node.agents.projects import use_invitation
@@ -229,6 +230,18 @@ async def open_local_node(
     return node, clock_start
 
 
+def _desk_for_officers(services: Services) -> Desk:
+    """Imports the operations at the first request, since they would delay every start."""
+
+    @cache
+    def desk() -> Desk:
+        from node.privacy.operations.desk import OfficersDesk
+
+        return OfficersDesk(services).answer_peer
+
+    return lambda body, peer, within: desk()(body, peer, within)
+
+
 async def load(services: Services) -> None:
     """Load revoked tokens, access lists, agents, the search indexes and clusters into memory."""
     record_durations(services)
@@ -249,6 +262,7 @@ async def load_state(services: Services) -> None:
 
 async def settle_state(services: Services) -> None:
     """Load the agents of an active node, and finish the changes that its last run left undone."""
+    services.mesh.officers.desk = _desk_for_officers(services)
     await services.db.transact(feeds.skip_lost)
     await services.registry.load()
     await services.workers.model_switch.load()

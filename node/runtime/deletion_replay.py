@@ -309,7 +309,9 @@ async def _hold(entry: Entry, value: Any) -> None:
     facts = holds.HoldFacts(ground=ground, placed_by=ACTOR, review_at=review_at)
     scope = logged.scope(node) if logged else None
     if scope is None:
-        await holds.place_on_memories(tx, ids, facts, placed_at, number)
+        _, placed = await holds.place_on_memories(tx, ids, facts, placed_at, number)
+        if not placed:  # other nodes may have parts of it, which are released from here
+            await holds.place_on_absent(tx, ids, facts, placed_at, number)
     elif isinstance(scope, UserScope):
         row = await users.lock(tx, node, scope)
         await holds.place_on_scope(tx, row.scope_id, facts, placed_at, number)

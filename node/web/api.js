@@ -47,7 +47,7 @@ async function ask(method, path, { query = {}, body, as = "json" } = {}) {
   }
   if (answer.status === 401) dispatchEvent(new Event(ENDED));
   if (!answer.ok) throw new Refused(answer.status, await answer.json().catch(() => ({})), Number(answer.headers.get("Retry-After")));
-  return answer[as]();
+  return as === "response" ? answer : answer[as]();
 }
 
 export const get = (path, query) => ask("GET", path, { query });
@@ -55,7 +55,23 @@ export const getText = (path) => ask("GET", path, { as: "text" });
 export const getMetrics = (...names) => ask("GET", "/metrics", { query: { name: names.join() }, as: "text" });
 export const remove = (path, query) => ask("DELETE", path, { query });
 export const post = (path, body) => ask("POST", path, { body });
-export const postForFile = (path, body) => ask("POST", path, { body, as: "blob" });
+
+/** A file of unknown size. `progress` gets the number of bytes so far. */
+export async function postForFile(path, body, progress) {
+  const answer = await ask("POST", path, { body, as: "response" });
+  let bytes = 0;
+  const counter = new TransformStream({
+    transform(piece, next) {
+      progress((bytes += piece.length));
+      next.enqueue(piece);
+    },
+  });
+  try {
+    return await new Response(answer.body.pipeThrough(counter)).blob();
+  } catch {
+    throw new Refused(0, { error: T.interrupted });
+  }
+}
 
 /** The items under `field` of all pages of a list. */
 export async function getAll(path, field, query = { limit: 200 }) {

@@ -1,5 +1,5 @@
 /** Erases a user once their id has been typed again, and links to the evidence. */
-import { html, useState } from "./vendor/preact.js";
+import { html, useEffect, useState } from "./vendor/preact.js";
 import { post } from "./api.js";
 import { ErasureForm } from "./erasure_form.js";
 import { Choice, Fault, Marked, isWhole, may, useAnswer } from "./parts.js";
@@ -23,7 +23,7 @@ export function Leftovers({ of }) {
   const isKnown = of.leftovers.some((each) => each.known);
   const heading = of.plan ? E.wouldBeLeft : isKnown ? E.isLeft : E.mayBeLeft;
   return html`<div role="note" aria-label=${E.leftovers}><p class=${isKnown ? "fault" : ""}><strong>${heading}</strong></p>
-    <ul>${of.leftovers.map((each) => html`<li><bdi>${each.text}</bdi> <${Marked} text=${each.remedy} /></li>`)}</ul></div>`;
+    <ul>${of.leftovers.map((each) => html`<li><bdi>${each.text}</bdi> <${Marked} text=${each.page_remedy ?? each.remedy} /></li>`)}</ul></div>`;
 }
 
 /** An id in ASCII, which tells apart two that look alike. */
@@ -49,12 +49,33 @@ export function ownerChoices(me, agents, projects) {
   return me.claims.scope.project ? ofProjects : ofAgents;
 }
 
-/** `erased` gets a list with the erasure once it has begun, and the person's id as `names`. */
+/** The choice that also covers all that an erasure would leave, if there is one. */
+function widerChoice(choices, leftovers = []) {
+  const holders = leftovers.filter(({ cause }) => cause === "stored");
+  const isOfOneProject = (choice) => choice.fields.project && holders.every(({ project }) => project === choice.fields.project);
+  return holders.length > 0 ? choices.find(isOfOneProject) : undefined;
+}
+
+/**
+ * The form starts with a choice that leaves nothing, if it finds one, and cannot be sent before it has looked.
+ * `erased` gets a list with the erasure once it has begun, and the person's id as `names`.
+ */
 export function EraseUser({ user, choices, me, answering, erased, cancel }) {
   const [chosen, choose] = useState(choices[0].label);
   const { fields } = choices.find((each) => each.label === chosen);
   const listsUsers = may(me, "erase") || may(me, "all_users");
   const dryRun = useAnswer(async () => listsUsers && post("/api/erasures/user", { user_id: user, dry_run: true, ...fields }), [user, chosen]);
+  const [isSettled, settle] = useState(choices.length === 1); // whether the officer or the first dry run has chosen
+  useEffect(() => {
+    if (isSettled || dryRun.loading) return;
+    settle(true);
+    const wider = widerChoice(choices, dryRun.data?.leftovers);
+    if (wider) choose(wider.label);
+  }, [dryRun.loading]);
+  const chooseByHand = (label) => {
+    settle(true);
+    choose(label);
+  };
   const erase = async (request) => {
     const begun = await post("/api/erasures/user", { user_id: user, wait: false, ...fields, ...request });
     erased([begun], { names: [user] });
@@ -63,8 +84,8 @@ export function EraseUser({ user, choices, me, answering, erased, cancel }) {
     <p>${E.ask(chosen)} ${fields.all_agents ? E.onlyThisNode : E.onlyThese}</p>
     <${Leftovers} of=${dryRun.data} />
     <${OtherSpellings} erasure=${dryRun.data} />
-    <${ErasureForm} me=${me} answering=${answering} names=${[user]} word=${user} label=${E.confirm} erase=${erase} cancel=${cancel}>
-      ${choices.length > 1 && html`<${Choice} label=${E.whose} value=${chosen} options=${choices.map(({ label }) => [label, label])} change=${choose} />`}
+    <${ErasureForm} me=${me} answering=${answering} names=${[user]} word=${user} label=${E.confirm} isReady=${isSettled} erase=${erase} cancel=${cancel}>
+      ${choices.length > 1 && html`<${Choice} label=${E.whose} value=${chosen} options=${choices.map(({ label }) => [label, label])} change=${chooseByHand} />`}
     <//>
     ${dryRun.fault && html`<${Fault} fault=${dryRun.fault} />`}
   <//>`;

@@ -50,7 +50,7 @@ export function TypedConfirmation({ word, label, yes = E.yes, isReady = true, er
  * `erase` gets the fields that describe the request. `answering` has the registered `request` that
  * the erasure is for, or a `ticket` to start with. The form warns if the ticket has one of the person's `names`.
  */
-export function ErasureForm({ me, answering = {}, names = [], erase, children, ...confirmation }) {
+export function ErasureForm({ me, answering = {}, names = [], isReady = true, erase, children, ...confirmation }) {
   const [ticket, enterTicket] = useState(answering.request?.reference ?? answering.ticket ?? "");
   const open = useOpenRequests(me);
   const requests = open.data || [];
@@ -60,7 +60,7 @@ export function ErasureForm({ me, answering = {}, names = [], erase, children, .
   const usesNumber = registered && (namesPerson || UNPRINTABLE.test(ticket));
   const by = usesNumber ? undefined : ticket.trim() || undefined;
   const begin = async (form, report) => erase(await describeRequest(form, by, registered), report);
-  return html`<${TypedConfirmation} isReady=${!open.loading} erase=${begin} ...${confirmation}>
+  return html`<${TypedConfirmation} isReady=${isReady && !open.loading} erase=${begin} ...${confirmation}>
       ${children}
       <label>${E.ticket}<input list="tickets" autocomplete="off" maxlength="200" readonly=${Boolean(answering.request)}
         value=${ticket} onInput=${(event) => enterTicket(event.target.value)} /></label>

@@ -1,15 +1,13 @@
-/** Saves the same file as `mnemesh user export`. */
+/** Exports a user from every node that allows it. */
 import { html } from "./vendor/preact.js";
-import { postForFile, save } from "./api.js";
+import { saveCopy } from "./officer/person_copy.js";
 import { T } from "./texts.js";
-import { Action } from "./work.js";
 
-/** `whose` has the request fields for the user and the agents. */
-export function ExportUser({ whose }) {
-  const act = async () => {
-    const file = new Blob([await postForFile("/api/users/export", whose), await postForFile("/api/users/records", whose)]);
-    if (!file.size) return T.users.nothingToExport;
-    save(file, "user.jsonl");
+/** `whose` has the request fields for the user and the agents. `work` is from `useWork`, and `show` gets the result. */
+export function ExportUser({ whose, work, show }) {
+  const act = async (report) => {
+    show(null);
+    show(await saveCopy("/api/users/copy", whose, report));
   };
-  return html`<${Action} kind="plain" act=${act}>${T.users.export}<//>`;
+  return html`<button class="plain" disabled=${work.busy} onClick=${() => work.run(act)}>${T.users.export}</button>`;
 }

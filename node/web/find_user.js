@@ -7,9 +7,11 @@ import { get, post } from "./api.js";
 import { EraseUser, ownerChoices } from "./erase_user.js";
 import { ExportUser } from "./export_user.js";
 import { KeepUser } from "./officer/keep_user.js";
+import { Outcome } from "./officer/outcome.js";
 import { O } from "./officer/texts.js";
 import { Answer, Table, isWhole, number, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
+import { WorkState, useWork } from "./work.js";
 
 const F = T.findUser;
 const UNSEEN = /^\s|\s$|\s\s|[^\S ]|\p{Cf}/u;
@@ -22,23 +24,25 @@ async function search(contains) {
 /** One user with the agents that have their data; a user without any can still be erased. */
 function FoundUser({ user: { user_id: id, agents: holders }, found, me, answering, erased }) {
   const [opened, open] = useState(null); // the form that is shown: "erase" or "keep"
-  const [said, say] = useState("");
+  const [result, show] = useState(null);
+  const exporting = useWork();
   const asking = opened === "erase";
   const agents = found.agents.filter((name) => !holders.length || holders.some((each) => each.name === name));
   const widestFirst = ownerChoices(me, agents, found.projects).reverse();
   const covered = (choice) => holders.filter(choice.covers).length;
   const choices = widestFirst.toSorted((a, b) => covered(b) - covered(a));
-  const owners = choices.filter((each) => !each.fields.all_agents);
-  const mayKeep = isWhole(me) && holders.length > 0 && owners.length > 0;
-  const kept = (sentence) => {
+  const ofProjects = choices.filter((each) => each.fields.project); // only these reach other nodes' agents
+  const owners = [...ofProjects, ...choices.filter((each) => each.fields.agent_id)].toSorted((a, b) => covered(b) - covered(a));
+  const mayKeep = isWhole(me) && owners.length > 0;
+  const kept = (outcome) => {
     open(null);
-    say(sentence);
+    show(outcome);
   };
   return html`<article class="card" aria-label=${id}>
     <div class="title">
       <div><h3><bdi class="text">${id}</bdi></h3></div>
       ${choices.length > 0 && html`<p class="row">
-        ${holders.length > 0 && html`<${ExportUser} whose=${{ user_id: id, ...widestFirst[0].fields }} />`}
+        <${ExportUser} whose=${{ user_id: id, ...widestFirst[0].fields, subject_request: answering.request?.request }} work=${exporting} show=${show} />
         ${mayKeep && html`<button class="plain" onClick=${() => open("keep")}>${O.keepUser.open}</button>`}
         <button class=${holders.length ? "danger" : "plain"} onClick=${() => open("erase")}>${holders.length ? T.eraseUser.open : F.anyway}</button>
       </p>`}
@@ -54,7 +58,8 @@ function FoundUser({ user: { user_id: id, agents: holders }, found, me, answerin
     ${asking && !holders.length && html`<p class="quiet">${F.erasedBefore}</p>`}
     ${asking && html`<${EraseUser} user=${id} choices=${choices} me=${me} answering=${answering} erased=${erased} cancel=${() => open(null)} />`}
     ${opened === "keep" && html`<${KeepUser} user=${id} choices=${owners} answering=${answering} finish=${kept} cancel=${() => open(null)} />`}
-    <div role="status">${said && html`<p><strong>${said}</strong></p>`}</div>
+    <${WorkState} of=${exporting} />
+    <${Outcome} result=${result} show=${show} />
   </article>`;
 }
 

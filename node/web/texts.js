@@ -69,7 +69,6 @@ export const T = {
     counts: ({ memories, sessions }) => `${counted(memories, "memory", "memories")} · ${counted(sessions, "session", "sessions")} · last active`,
     unknown: "This agent can read nothing for this ID. IDs are compared exactly, and restricted data is hidden.",
     export: "Export",
-    nothingToExport: "Nothing was found for this ID. IDs are compared exactly.",
     erased: "Erasure of a user",
     tabs: "This user",
     tab: { profile: "Profile", sessions: "Sessions", memories: "Memories", context: "Try a prompt" },
@@ -167,6 +166,7 @@ export const T = {
     findMentions: "Find what is written about this person",
   },
   close: "Close",
+  interrupted: "The download was interrupted, so nothing was saved. Try again.",
   sessions: {
     none: "No sessions yet. A program records conversations with `append_turns`, and an assistant after `mnemesh hooks install`.",
     noneOfUser: "This user has no sessions.",

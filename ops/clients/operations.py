@@ -19,6 +19,8 @@ WIDER: Final = {
     ("put_items", "items"): "Sequence[types.ItemInput | ItemDraft]",
 }
 """Arguments that also take a result of another operation, or a value of the direct methods."""
+ONCE_REQUIRED: Final = {("restrict", "memories"), ("lift_restriction", "memories")}
+"""Optional arguments that stay positional, because an earlier release required them."""
 ALSO_TAKES: Final = {"filters": "RecallFilters", "ttl_seconds": "timedelta"}
 """A further type for these arguments of any operation."""
 
@@ -117,7 +119,7 @@ def routes_source(document: dict[str, Any]) -> str:
 def _method(verb: str, path: str, operation: dict[str, Any], types: Types) -> Method:
     name = operation["operationId"]
     parameters = list(parameters_of(operation))
-    required = [each for each in parameters if each.is_required]
+    required = [one for one in parameters if one.is_required or (name, one.key) in ONCE_REQUIRED]
     # Only arguments whose order cannot change are positional.
     positional = [each for each in parameters if each.is_in_path]
     positional = positional or (required if len(required) == 1 else [])

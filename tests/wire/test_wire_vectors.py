@@ -97,6 +97,7 @@ def test_tags_are_unique_and_published():
         "SelectionAsk": 71,
         "OfficerTell": 72,
         "UserAsk": 73,
+        "OfficerRequest": 74,
         "ProfileVersions": 80,
         "ProfilePull": 81,
         "ForwardedProfile": 82,

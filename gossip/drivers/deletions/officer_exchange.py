@@ -1,8 +1,9 @@
-"""Sends officers' searches for a person's data to members, and answers those of other nodes.
+"""The one way in which an officers' node asks a member: to search, export, restrict, hold or erase.
 
-A node answers only the nodes in `erasure.officer_nodes`, and tells them so in the handshake.
-Other members are never asked, because a request names a person. The answering node logs who
-searched and when, but not for whom.
+A node answers only the nodes in `erasure.officer_nodes`. A request names a person, so it is sent
+only after the member has said that it allows this node: in reply to an empty request, or in the
+handshake if its release is 0.8 or older. The answering node logs who asked and when, but not about
+whom.
 
 The exception is `UserAsk`, which every member may send. It has only a hash of a user's id, as the
 fence of that user's erasure has, and its answer has no content.
@@ -11,7 +12,7 @@ fence of that user's erasure has, and its answer has no content.
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
@@ -37,8 +38,15 @@ from gossip.members import Members
 from gossip.replica import Replica
 from gossip.wire.codec import Unsendable, encode
 from gossip.wire.field_limits import MAX_CHUNK
-from gossip.wire.hello import ANSWERS_OFFICERS, TELLS_HOLDERS
-from gossip.wire.messages import OfficerStatus, OfficerTell, SelectionAsk, SubjectAsk, UserAsk
+from gossip.wire.hello import ANSWERS_OFFICERS, TAKES_REQUESTS, TELLS_HOLDERS
+from gossip.wire.messages import (
+    OfficerRequest,
+    OfficerStatus,
+    OfficerTell,
+    SelectionAsk,
+    SubjectAsk,
+    UserAsk,
+)
 from storage.errors import InvalidInput, MnemeshError, Unavailable
 from storage.identity import records
 from storage.model import NodeId, ProjectId, Scope, ScopeKind
@@ -46,8 +54,10 @@ from storage.postgres.pool import CALLER
 
 log = logging.getLogger(__name__)
 
-OfficerAsk: TypeAlias = SubjectAsk | SelectionAsk | UserAsk
-"""A search for a person's data, a request for consent to erase memories, or a check for a user."""
+OfficerAsk: TypeAlias = SubjectAsk | SelectionAsk | UserAsk | OfficerRequest
+"""A search, a request for consent to erase memories, a check for a user, or any other request."""
+Desk: TypeAlias = Callable[[bytes, NodeId, Collection[ProjectId | None]], Awaitable[bytes]]
+"""Carries out the body of a peer's `OfficerRequest` within these projects."""
 KEEP_MS: Final = 20_000
 """Interval at which a waiting call renews its claim on the link."""
 NO_LINK: Final = "it cannot be reached; see `mnemesh members`"
@@ -74,6 +84,8 @@ class OfficerExchange:
     replica: Replica
     members: Members
     calls: Calls
+    desk: Desk | None = None
+    """The node sets it once its components exist."""
 
     async def ask(self, member: NodeId, question: OfficerAsk) -> bytes:
         """Send an officer's request to a member and return its encoded answer; waits up to 5 min.
@@ -83,11 +95,20 @@ class OfficerExchange:
         channel = await self.members.connect(member)
         if channel is None:
             raise NotAnswered(NO_LINK)
+        features = channel.hello.features
         if isinstance(question, UserAsk):
-            if TELLS_HOLDERS not in channel.hello.features:
+            if TELLS_HOLDERS not in features:
                 raise TooOld("it runs a version before 0.8, which cannot tell")
-        elif ANSWERS_OFFICERS not in channel.hello.features:
+        elif TAKES_REQUESTS in features:
+            number = self.replica.node.random_bytes(16)
+            await self._send(member, OfficerRequest(number, bytes(32), b"", b""))
+        elif isinstance(question, OfficerRequest):
+            raise TooOld("it runs a version before 0.9, which cannot do this for another node")
+        elif ANSWERS_OFFICERS not in features:
             raise NotAnswered(NOT_ALLOWED)
+        return await self._send(member, question)
+
+    async def _send(self, member: NodeId, question: OfficerAsk) -> bytes:
         try:
             encode(question)
         except Unsendable as error:
@@ -125,11 +146,14 @@ class OfficerExchange:
         data = b""
         may_ask = isinstance(asked, UserAsk) or _has_officers(replica, channel)
         # `tombstones_only`: a peer that may not receive the content of memories.
-        if may_ask and not channel.tombstones_only:
+        is_allowed = may_ask and not channel.tombstones_only
+        if is_allowed and isinstance(asked, OfficerRequest) and not asked.body:
+            status = OfficerStatus.OK
+        elif is_allowed:
             with self.calls.rates.admit(channel.peer_id, replica.mono_ms()) as admitted:
                 status = OfficerStatus.BUSY
                 if admitted:
-                    status, data = await _answer(replica, channel, asked)
+                    status, data = await _answer(replica, self.desk, channel, asked)
         try:
             for start in range(0, max(1, len(data)), MAX_CHUNK):
                 end = start + MAX_CHUNK
@@ -162,7 +186,7 @@ def _has_officers(replica: Replica, channel: PeerChannel) -> bool:
 
 
 async def _answer(
-    replica: Replica, channel: PeerChannel, asked: OfficerAsk
+    replica: Replica, desk: Desk | None, channel: PeerChannel, asked: OfficerAsk
 ) -> tuple[OfficerStatus, bytes]:
     """Run the request; returns the status and the encoded answer. Errors become a status."""
     peer = channel.peer_id
@@ -171,9 +195,14 @@ async def _answer(
             data = await _holdings(replica, channel, asked)
         elif isinstance(asked, SelectionAsk):
             data = await _consent(replica, asked, _within(channel, asked.project))
-        else:
+        elif isinstance(asked, SubjectAsk):
             data = await replica.hooks.find_subject(asked, _within(channel, asked.project))
             await _record(replica, peer, asked)
+        elif desk is None:
+            return OfficerStatus.BUSY, b""
+        else:
+            await _record(replica, peer, asked)
+            data = await desk(asked.body, peer, _within(channel, asked.project))
     except InvalidInput:
         return OfficerStatus.INVALID, b""
     except MnemeshError as error:
@@ -212,11 +241,11 @@ async def _consent(
     return records.encode(given)
 
 
-async def _record(replica: Replica, peer: NodeId, asked: SubjectAsk) -> None:
+async def _record(replica: Replica, peer: NodeId, asked: SubjectAsk | OfficerRequest) -> None:
     """Record the requester in the ledger before the answer is sent."""
     now = replica.node.wall()
     ctx = replica.erasure
     fields = {"node_id": peer, "requester": asked.requester}
     await ctx.db.transact(journal.append, ctx.node, LedgerKind.SEARCHED, now, fields)
     await journal.extend_file(ctx)
-    log.info("an officer of another node searched", extra={"data": {"peer": peer}})
+    log.info("an officer of another node asked", extra={"data": {"peer": peer}})

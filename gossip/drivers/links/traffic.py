@@ -27,6 +27,7 @@ from gossip.wire.messages import (
     MemberRecords,
     Message,
     Offers,
+    OfficerRequest,
     OfficerTell,
     PageSince,
     Ping,
@@ -139,7 +140,7 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
             n = 1 + len(message.nodes) // 4
         case Acl() | Ping() | Pull() | Fetch() | DigestPull() | Ask() | CircuitOpen():
             traffic = Traffic.REQUEST
-        case SubjectAsk() | SelectionAsk() | UserAsk():  # find a person's data, or erase it
+        case SubjectAsk() | SelectionAsk() | UserAsk() | OfficerRequest():  # of officers
             traffic = Traffic.REQUEST
         case TombIds():
             size = max(SMALL_BYTES, 16 * len(message.ids))

@@ -19,7 +19,7 @@ from gossip.drivers.members.card_exchange import CardExchange
 from gossip.members import Members
 from gossip.questions.digest_pull import MemberDigests
 from gossip.replica import Replica
-from gossip.wire.hello import KNOWS_USERS, shares_roster
+from gossip.wire.hello import ANSWERS_OFFICERS, KNOWS_USERS, TAKES_REQUESTS, shares_roster
 from gossip.wire.messages import Acl, Removed
 from storage.identity.access_list import ProjectAccess
 from storage.local_node import Notifier
@@ -120,9 +120,11 @@ class Membership:
         """
         peer = channel.peer_id
         named = {each for each, *_ in channel.own.projects}
-        if set(
-            self.hellos.named_projects(peer)
-        ) - named or channel.own.features != self.hellos.features_for(peer):
+        new_projects = {*self.hellos.named_projects(peer)} - named
+        changed_features = {*channel.own.features} ^ {*self.hellos.features_for(peer)}
+        if TAKES_REQUESTS in channel.hello.features:  # it asks whether its officers are allowed
+            changed_features.discard(ANSWERS_OFFICERS)
+        if new_projects or changed_features:
             await channel.aclose(REDIAL_REASON)
 
     async def release_retired(self) -> None:

@@ -11,7 +11,8 @@ from mnemesh.types import ScopeInput
 from node.cli.calls import CURSOR, Answer, argument, calls, calls_long, converted, flag, value_of
 from node.cli.command_group import EXISTING_FILE, CommandGroup, json_option
 from node.cli.node_api import Api, Node, with_node
-from node.cli.privacy.subject_list import memories_here
+from node.cli.privacy.other_nodes import print_outcomes
+from node.cli.privacy.subject_list import memory_parts
 from node.cli.privacy.user_options import AGENT_OF_USER, PROJECT_OF_USER, USER_ID
 from node.cli.terminal import next_page, print_json, print_pairs, table
 from node.cli.times import day
@@ -29,8 +30,8 @@ ground_option: Final = click.option(
 by_option: Final = click.option(
     "--by",
     metavar="TEXT",
-    help="Who requested the hold, such as a case number; default: the caller. Stored only on "
-    "this node.",
+    help="Who requested the hold, such as a case number; default: the caller. Not stated in "
+    "certificates.",
 )
 review_option: Final = click.option(
     "--review",
@@ -53,8 +54,8 @@ def hold() -> None:
     read them. The certificate lists them as retained. They are deleted within seconds of the
     release.
 
-    A hold applies only to this node. Place it on every node that has copies; `mnemesh agent report`
-    and `mnemesh subject report` list those nodes.
+    A hold and its release also reach every node whose `erasure.officer_nodes` includes this one.
+    The commands name the nodes that they did not reach.
 
     \b
     Example:
@@ -67,7 +68,7 @@ def _hold_command(kind: Literal["agent", "project"]) -> click.Command:
         return {"kind": kind, "id": name_or_id}
 
     @hold.command(kind)
-    @calls(
+    @calls_long(
         Api.place_hold,
         scope=converted(argument("scope", metavar="NAME_OR_ID"), scope_of),
         ground=GROUND,
@@ -90,7 +91,7 @@ _hold_command("project")
 
 
 @hold.command("user")
-@calls(
+@calls_long(
     Api.hold_user,
     user_id=USER_ID,
     agent_id=AGENT_OF_USER,
@@ -128,14 +129,14 @@ def hold_selection(node: Node, file: Path, as_json: bool, **given: Any) -> None:
       mnemesh subject search "Ann Example" -o kept.jsonl
       mnemesh hold selection kept.jsonl --ground gdpr-17-3-e --by "file 12/26"
     """
-    ids = memories_here(node, file)
-    for start in range(0, len(ids), MAX_HELD):
-        answer = node.call(Api.place_hold, memories=ids[start : start + MAX_HELD], **given)
+    parts, _ = memory_parts(node, file, MAX_HELD)
+    for part in parts:
+        answer = node.call_long(Api.place_hold, **part, **given)
         print_json(answer) if as_json else _print_hold(answer)
 
 
 @hold.command("memory")
-@calls(
+@calls_long(
     Api.place_hold,
     memories=argument("ids", nargs=-1, required=True, metavar="ID..."),
     ground=GROUND,
@@ -203,6 +204,11 @@ def _print_hold(answer: Answer) -> None:
             *((name.removesuffix("_at"), answer[name][:10]) for name in dates if answer[name]),
         ]
     )
+    nodes = answer.get("nodes", ())
+    if answer["released_at"]:
+        print_outcomes(nodes, "released its part", "If it has a part, repeat this command later.")
+    else:
+        print_outcomes(nodes, "placed its part", "Place the hold again later, or on that node.")
 
 
 def _covered(each: dict[str, Any]) -> str:

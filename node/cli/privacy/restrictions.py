@@ -5,17 +5,17 @@ The knowledge graph's claims (facts) and links that derive from them are hidden,
 
 from __future__ import annotations
 
-from collections import Counter
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import click
 
 from node.cli.calls import CURSOR, Answer, calls
 from node.cli.command_group import EXISTING_FILE, CommandGroup, json_option
-from node.cli.node_api import Api, Method, Node, with_node
-from node.cli.privacy.subject_list import memories_here
-from node.cli.terminal import next_page, print_json, safe, table
+from node.cli.node_api import Api, Node, with_node
+from node.cli.privacy.other_nodes import print_outcomes, request_option
+from node.cli.privacy.subject_list import memory_parts
+from node.cli.terminal import next_page, print_json, table
 
 BATCH_SIZE: Final = 500
 """Maximum memories per request."""
@@ -38,21 +38,30 @@ def restriction() -> None:
 
 @restriction.command("place")
 @_FILE
+@request_option
 @json_option
 @with_node
-def restriction_place(node: Node, file: Path, as_json: bool) -> None:
+def restriction_place(node: Node, file: Path, subject_request: int | None, as_json: bool) -> None:
     """Restrict the memories in FILE, the reviewed output of `mnemesh subject search -o FILE`.
 
     Claims and links derived from them are also restricted; names and descriptions of entities are
-    not. A memory is restricted on the node that owns its agent: also run the search and this
-    command on the nodes named in the output.
+    not. A memory is restricted on the node that owns its agent, if the `erasure.officer_nodes`
+    of that node includes this one.
 
     \b
     Example:
       mnemesh subject search "Ann Example" -o ann.jsonl
       mnemesh restriction place ann.jsonl
     """
-    _send(node, Api.restrict, "restricted", file, as_json)
+    parts, not_searched = memory_parts(node, file, BATCH_SIZE)
+    answers: list[Answer] = []
+    for part in parts:
+        # Each call tells the request anew which nodes are missing.
+        missed = [each["node_id"] for each in _outcomes(answers) if not each["reached"]]
+        if subject_request is not None:
+            part |= {"subject_request": subject_request, "not_searched": [*not_searched, *missed]}
+        answers.append(node.call_long(Api.restrict, **part))
+    _print_answers(answers, "restricted", as_json)
 
 
 @restriction.command("lift")
@@ -69,7 +78,9 @@ def restriction_lift(node: Node, file: Path, as_json: bool) -> None:
     Example:
       mnemesh restriction lift ann.jsonl
     """
-    _send(node, Api.lift_restriction, "lifted", file, as_json)
+    parts, _ = memory_parts(node, file, BATCH_SIZE)
+    answers = [node.call_long(Api.lift_restriction, **part) for part in parts]
+    _print_answers(answers, "lifted", as_json)
 
 
 @restriction.command("list")
@@ -87,20 +98,28 @@ def restriction_list(page: Answer) -> None:
     next_page(page)
 
 
-def _send(node: Node, method: Method[...], what: str, file: Path, as_json: bool) -> None:
-    ids = memories_here(node, file)
-    done = []
-    elsewhere: dict[str, str] = {}
-    for start in range(0, len(ids), BATCH_SIZE):
-        answer = node.call_long(method, memories=ids[start : start + BATCH_SIZE])
-        done += answer[what]
-        elsewhere |= answer.get("elsewhere", {})
+def _outcomes(answers: list[Answer]) -> list[dict[str, Any]]:
+    """One for each other node, which counts as reached if every call has reached it."""
+    outcomes: dict[str, dict[str, Any]] = {}
+    for outcome in (each for answer in answers for each in answer.get("nodes", ())):
+        known = outcomes.get(outcome["node_id"], {"reached": True, "changed": 0})
+        if known["reached"]:
+            changed = known["changed"] + outcome.get("changed", 0)
+            outcomes[outcome["node_id"]] = outcome | {"changed": changed}
+    return [*outcomes.values()]
+
+
+def _print_answers(answers: list[Answer], what: str, as_json: bool) -> None:
+    done = [each for answer in answers for each in answer[what]]
+    nodes = _outcomes(answers)
     if as_json:
-        print_json({what: done, "elsewhere": elsewhere})
+        elsewhere = {
+            key: home for each in answers for key, home in each.get("elsewhere", {}).items()
+        }
+        print_json({what: done, "elsewhere": elsewhere} | ({"nodes": nodes} if nodes else {}))
     else:
         click.echo(f"{what}  {len(done)} memories")
-    for home, number in Counter(elsewhere.values()).items():
-        click.echo(f"not restricted: {number} memories of node {safe(home)}", err=True)
+    print_outcomes(nodes, f"{what} {{}} memories", "Repeat this command later.")
 
 
 COMMANDS = (restriction,)

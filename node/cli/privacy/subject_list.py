@@ -8,7 +8,6 @@ others. A file with only memory lines is also accepted.
 from __future__ import annotations
 
 import json
-from collections import Counter
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
@@ -18,7 +17,6 @@ import click
 
 from node.cli.command_group import ERASURE_USAGE, Failure
 from node.cli.node_api import Api, Node
-from node.cli.terminal import safe
 from node.text_files import TextError, json_objects
 from storage.errors import InvalidInput
 from storage.model import id_text, parse_id
@@ -99,25 +97,23 @@ class SubjectList:
             yield [each for each in part if None in self.found[each]], elsewhere
 
 
-def memories_here(node: Node, file: Path) -> list[str]:
-    """The listed memories that this node holds, sorted, without logged queries.
+def memory_parts(node: Node, file: Path, size: int) -> tuple[list[dict[str, Any]], list[str]]:
+    """The listed memories as the fields of calls, and the nodes that were not searched.
 
-    Prints how many others there are. Raises Failure as `read_list`, or if none is here.
+    Logged queries are left out. Raises Failure as `read_list`, or if there is nothing else.
     """
     listed = list_at(node, file)
-    others = Counter(holder for holders in listed.found.values() for holder in holders if holder)
-    for holder, number in others.items():
-        click.echo(
-            f"skipped: {number} memories of node {safe(holder)}; run the command on that node",
-            err=True,
-        )
-    here = {each for each, holders in listed.found.items() if None in holders} - listed.questions
-    if not here:
-        raise Failure(
-            f"{file} lists no memories of this node; search on this node to find its copies",
-            ERASURE_USAGE,
-        )
-    return sorted(here)
+    for question in listed.questions:
+        del listed.found[question]
+    if not listed.found:
+        raise Failure(f"{file} lists only logged queries", ERASURE_USAGE)
+    return [fields_of(*part) for part in listed.parts(size)], [*listed.not_searched]
+
+
+def fields_of(here: list[str], elsewhere: dict[str, list[str]]) -> dict[str, Any]:
+    """The fields `memories` and `elsewhere` for one of a list's `parts`."""
+    others = [{"node_id": node_id, "memories": ids} for node_id, ids in elsewhere.items()]
+    return {"memories": here or None, "elsewhere": others or None}
 
 
 def list_at(node: Node, file: Path) -> SubjectList:

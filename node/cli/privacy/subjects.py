@@ -16,9 +16,10 @@ import click
 from node.cli.command_group import EXISTING_FILE, CommandGroup, Failure, combined, json_option
 from node.cli.filter_options import read_metadata
 from node.cli.node_api import Api, Node, NodeBusy, with_node
-from node.cli.output_file import new_file, output_options, resumed_file
+from node.cli.output_file import force_option, new_file, output_option, output_options, resumed_file
 from node.cli.privacy.holdings import subject_lines
-from node.cli.privacy.subject_list import SubjectList, read_list
+from node.cli.privacy.other_nodes import request_option, save_copy
+from node.cli.privacy.subject_list import SubjectList, fields_of, list_at, read_list
 from node.cli.progress import shown_progress
 from node.cli.terminal import one_line, print_json, print_lines, table
 from node.text_files import decode
@@ -142,6 +143,27 @@ def subject_report(node: Node, as_json: bool, **conditions: Any) -> None:
         print_lines(subject_lines(report))
     click.echo("")
     print_lines(_left_out(listed) or ["All nodes were searched."])
+
+
+@subject.command("copy")
+@click.argument("file", type=EXISTING_FILE)
+@output_option("The ZIP file to write, which only you can read.")
+@force_option
+@request_option
+@with_node
+def subject_copy(node: Node, file: Path, output: Path, force: bool, **request: Any) -> None:
+    """Write the matches in FILE as a copy for the person: a printable page, and JSON lines.
+
+    FILE is the reviewed output of `mnemesh subject search -o FILE`.
+
+    \b
+    Example:
+      mnemesh subject copy ann.jsonl -o ann.zip
+    """
+    listed = list_at(node, file)
+    (part,) = listed.parts(len(listed.found))
+    fields = fields_of(*part) | {"not_searched": [*listed.not_searched]} | request
+    save_copy(node, Api.copy_matches, output, force=force, **fields)
 
 
 def _given(conditions: dict[str, Any]) -> dict[str, Any]:

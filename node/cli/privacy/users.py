@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -10,10 +11,12 @@ import click
 
 from node.cli.calls import AGENT, CURSOR, Answer, argument, calls, option
 from node.cli.command_group import CommandGroup, json_option
-from node.cli.node_api import Api, Method, Node, with_node
+from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import new_file
 from node.cli.privacy.holdings import NO_USER_DATA, user_lines
+from node.cli.privacy.other_nodes import print_outcomes, request_option, save_copy
 from node.cli.privacy.user_options import AGENT_OF_USER, PROJECT_OF_USER, USER_ID, user_options
+from node.cli.progress import shown_progress
 from node.cli.terminal import age, json_text, next_page, print_json, print_lines, safe, table
 
 
@@ -21,7 +24,7 @@ from node.cli.terminal import age, json_text, next_page, print_json, print_lines
 def user() -> None:
     """List or find end users, and report, export or restrict their data.
 
-    These commands cover this node. To delete the data with its copies, use `mnemesh erase user`.
+    A list or a report covers this node. To delete the data, use `mnemesh erase user`.
 
     \b
     Example:
@@ -106,68 +109,100 @@ def report(found: Answer) -> None:
 
 @user.command()
 @user_options
-@click.option("--all-agents", is_flag=True, help="Every agent with data for the user on this node.")
+@click.option(
+    "--all-agents", is_flag=True, help="Every agent with data for the user, on all nodes."
+)
 @click.option(
     "-o",
     "--output",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Write to this file instead of standard output.",
+    help="Write to this file instead of standard output. A name that ends with .zip gets a "
+    "printable page too.",
 )
 @click.option("--force", is_flag=True, help="Overwrite the file if it exists.")
+@request_option
 @with_node
 def export(node: Node, output: Path | None, force: bool, all_agents: bool, **whose: Any) -> None:
-    """Write everything that is stored for the user ID as JSON lines, for an access request.
+    """Write everything that is stored for the user ID, for an access request.
 
-    The memories come first, private and restricted ones too; `mnemesh import` reads them. Then
-    follow the other records that an erasure would delete, such as deleted memories, earlier texts,
-    logged queries and proposals, which an import leaves out.
+    It reads every node whose `erasure.officer_nodes` includes this one, and names the others. Give
+    the person a ZIP file, which has a page in plain words beside the JSON lines.
+
+    In the lines, the memories come first, private and restricted ones too; `mnemesh import` reads
+    them. Then follow the other records that an erasure would delete, such as deleted memories,
+    earlier texts, logged queries and proposals, which an import leaves out.
 
     \b
-    Example:
+    Examples:
+      mnemesh user export ann@example.org --project shop -o ann.zip
       mnemesh user export ann@example.org --agent support -o ann.jsonl
     """
-
-    def copy(method: Method[...], write: Callable[[str], object]) -> int:
-        count = 0
-        with node.stream(method, all_agents=all_agents or None, **whose) as lines:
-            for line in lines:
-                write(line)
-                count += 1
-        return count
-
-    methods = (Api.export_user, Api.export_user_records)
+    whose["all_agents"] = all_agents or None
     if output is None:
-        counts = [copy(method, lambda line: click.echo(json_text(line))) for method in methods]
+        counts = _collect(node, whose, lambda line: click.echo(json_text(line)))
+    elif output.suffix.lower() == ".zip":
+        save_copy(node, Api.copy_user, output, force=force, **whose)
+        return
     else:
         with new_file(output, force=force) as file:
-            counts = [copy(each, lambda line: file.write(f"{line}\n".encode())) for each in methods]
+            counts = _collect(node, whose, lambda line: file.write(f"{line}\n".encode()))
         click.echo(f"{counts[0]} memories and {counts[1]} other records in {output}", err=True)
     if not any(counts):
         click.echo(NO_USER_DATA, err=True)
 
 
+def _collect(node: Node, whose: dict[str, Any], write: Callable[[str], object]) -> tuple[int, int]:
+    """Write the lines, and name the nodes that were not read. Counts memories and other records."""
+    memories = 0
+    records = 0
+    missing = []
+    with node.stream(Api.collect_user, **whose) as lines, shown_progress("lines") as advance:
+        for line in lines:
+            write(line)
+            advance(1)
+            if line.startswith('{"record":"node"'):
+                outcome = json.loads(line)["fields"]
+                missing += [] if outcome["reached"] else [outcome]
+            elif line.startswith('{"record":'):
+                records += 1
+            else:
+                memories += 1
+    reasons = [f"The node {each['name']} was not read, because {each['why']}." for each in missing]
+    print_lines(reasons, err=True)
+    return memories, records
+
+
 @user.command()
 @user_options
 @click.option("--lift", is_flag=True, help="Lift the restriction.")
+@request_option
 @json_option
 @with_node
-def restrict(node: Node, lift: bool, as_json: bool, **whose: Any) -> None:
+def restrict(
+    node: Node, lift: bool, subject_request: int | None, as_json: bool, **whose: Any
+) -> None:
     """Keep the memories of the user ID, but stop their use (GDPR article 18).
 
-    No agent can read or delete them, peers delete their copies, and new ones are refused.
+    No agent can read or delete them, peers delete their copies, and new ones are refused. With
+    --project, every node that allows this one does the same.
 
     \b
     Examples:
       mnemesh user restrict ann@example.org --agent support
       mnemesh user restrict ann@example.org --agent support --lift
     """
-    done = node.call_long(Api.unrestrict_user if lift else Api.restrict_user, **whose)
+    if lift and subject_request is not None:
+        raise click.UsageError("--lift cannot be combined with --request")
+    if lift:
+        done = node.call_long(Api.unrestrict_user, **whose)
+    else:
+        done = node.call_long(Api.restrict_user, subject_request=subject_request, **whose)
     if as_json:
         print_json(done)
         return
-    click.echo(f"{done['changed']} memories {'restored' if lift else 'restricted'}")
-    for node_id in done["other_nodes"]:
-        click.echo(f"repeat this on node {safe(node_id)} for the agents there", err=True)
+    verb = "restored" if lift else "restricted"
+    click.echo(f"{done['changed']} memories {verb}")
+    print_outcomes(done.get("nodes", ()), f"{verb} {{}} memories", "Repeat this command later.")
 
 
 COMMANDS = (user,)

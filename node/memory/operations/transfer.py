@@ -54,6 +54,7 @@ from node.memory.writing.drafts import Draft
 from node.memory.writing.quotas import MAX_SCOPES, Usages
 from node.memory.writing.remember import check_drafts, remember_batch, turn_source
 from node.memory.writing.writer import RememberResult
+from node.services import Services
 from node.sessions import transcript_import
 from node.sessions.operations.exported import (
     ExportedSession,
@@ -333,31 +334,31 @@ async def _export_lines(call: Call, agent: AgentProfile) -> AsyncGenerator[bytes
     call.set_database_caller()  # another task streams the response
     async for rows in reads.export(call.services.index, agent):
         call.current(agent.id)  # raises when the credential was revoked meanwhile
-        yield await encode_export(call, rows)
+        yield await encode_export(call.services, rows)
 
 
-async def encode_export(call: Call, rows: Sequence[Memory]) -> bytes:
+async def encode_export(services: Services, rows: Sequence[Memory]) -> bytes:
     """The lines of an export for these memories."""
     ids = [row.id for row in rows if row.source_id is not None]
-    sources = await call.services.db.read(source_states, ids) if ids else {}
-    known = await call.services.db.read(sessions_of, rows) if ids else {}
-    questions = await call.services.db.read(hints.of_memories, [row.id for row in rows])
+    sources = await services.db.read(source_states, ids) if ids else {}
+    known = await services.db.read(sessions_of, rows) if ids else {}
+    questions = await services.db.read(hints.of_memories, [row.id for row in rows])
     of_users = [row.id for row in rows if row.user_id is not None]
-    former = await call.services.db.read(former_ids.of_memories, of_users) if of_users else {}
-    lines = [_export_line(call, row, sources.get(row.id)) for row in rows]
+    former = await services.db.read(former_ids.of_memories, of_users) if of_users else {}
+    lines = [_export_line(services, row, sources.get(row.id)) for row in rows]
     for row, line in zip(rows, lines, strict=True):
         line.session, line.hints = known.get(row.id, UNSET), questions.get(row.id, UNSET)
         line.former_ids = [*map(id_text, former.get(row.id, ()))] or UNSET
     return b"".join(encode(line) + b"\n" for line in lines)
 
 
-def _export_line(call: Call, row: Memory, source: SourceState | None) -> ExportLine:
+def _export_line(services: Services, row: Memory, source: SourceState | None) -> ExportLine:
     # A correction may still be removed, but an import keeps a `superseded_by` for good.
     corrected_by = _corrected_by(row)
     if corrected_by is not None:
         since = None if row.user_id is None else row.superseded_at
         row = replace(row, superseded_by=None, superseded_at=since)
-    info = memory_info(call.services, row)
+    info = memory_info(services, row)
     line = ExportLine(
         **stored_fields(info), format=FORMAT, epochs=[row.agent_epoch, row.project_epoch]
     )

@@ -11,6 +11,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from typing import Final
 
 from erasure import requests, users
 from erasure.erasure_context import State, reached
@@ -30,6 +31,9 @@ from storage.rows.deletion import erasures, user_scopes
 from storage.rows.mesh import former_members
 from storage.rows.mesh.former_members import FormerMember
 from storage.user_scope import UserScope
+
+EVERY_AGENT: Final = "all agents on this node"
+"""A choice of the erasure form."""
 
 
 async def with_leftovers(
@@ -136,7 +140,8 @@ class _Check:
                 f"The node {name} also has users outside the projects that it shares with this "
                 "node, and does not tell whether this user is one of them."
             )
-            yield Leftover("unseen", text, _on_its_node(name), node_id)
+            in_page = _in_page(name, EVERY_AGENT)
+            yield Leftover("unseen", text, _on_its_node(name), node_id, page_remedy=in_page)
 
     def _stored(self, node_id: NodeId, holder: UserHolder) -> Leftover:
         agents = self._services.agents
@@ -149,14 +154,15 @@ class _Check:
         else:
             agent = agents.display_name(holder.agent_id) or id_text(holder.agent_id)
             text = f"The agent {agent} has data for this user on {where}."
-        remedy = self._removal(node_id, agent, holder.project_id)
+        remedy, in_page = self._removal(node_id, agent, holder.project_id)
         if holder.is_held:
             text += " A legal hold keeps some of it."
             remedy = (
                 f"Once its ground has ended, release the hold (`mnemesh hold list` on {where})."
             )
+            in_page = f"Once its ground has ended, release the hold under “Holds” on {where}."
         cause: LeftoverCause = "held" if holder.is_held else "stored"
-        return Leftover(cause, text, remedy, node_id, agent, project)
+        return Leftover(cause, text, remedy, node_id, agent, project, page_remedy=in_page)
 
     def _orphan_turns(self, node_id: NodeId) -> Leftover:
         name = self._name(node_id)
@@ -167,8 +173,10 @@ class _Check:
         )
         return Leftover("stored", text, remedy, node_id)
 
-    def _removal(self, node_id: NodeId, agent: str | None, project_id: ProjectId | None) -> str:
-        """The call that erases the user for an agent, or better for its whole project."""
+    def _removal(
+        self, node_id: NodeId, agent: str | None, project_id: ProjectId | None
+    ) -> tuple[str, str]:
+        """How to erase the user for an agent, or better for its project: by call, and by page."""
         project = self._services.access.current.projects.get(project_id or b"")
         if project is not None:
             holders = key_holder_names(self._services, project)
@@ -176,12 +184,15 @@ class _Check:
             place = "this node" if is_here else " or ".join(holders) or "a holder of its key"
             name = project.name
             command = f"mnemesh erase user ID --project {shlex.quote(name)}"
-            return f"On {place}, call `erase_user` of the project {name}, or run `{command}`."
+            by_call = f"On {place}, call `erase_user` of the project {name}, or run `{command}`."
+            return by_call, _in_page(place, f"all agents in {name}")
         place = "this node" if node_id == self._own else self._name(node_id)
         if agent is None:
-            return f"On {place}, run `mnemesh erase user ID --all-agents`."
+            by_call = f"On {place}, run `mnemesh erase user ID --all-agents`."
+            return by_call, _in_page(place, EVERY_AGENT)
         command = f"mnemesh erase user ID --agent {shlex.quote(agent)}"
-        return f"On {place}, call `erase_user` of the agent {agent}, or run `{command}`."
+        by_call = f"On {place}, call `erase_user` of the agent {agent}, or run `{command}`."
+        return by_call, _in_page(place, f"the agent {agent}")
 
     def _unanswered(self, node_id: NodeId, error: NotAnswered) -> Leftover:
         name = self._name(node_id)
@@ -234,6 +245,12 @@ def _is_covered(holder: UserHolder, owners: set[bytes]) -> bool:
     """Whether an erasure for one of the owners removes it. Each revokes a token for all agents."""
     is_of_node = holder.agent_id is None and holder.project_id is None
     return is_of_node or not owners.isdisjoint((holder.agent_id, holder.project_id))
+
+
+def _in_page(place: str, choice: str) -> str:
+    return (
+        f"In the page of {place}, click “Erase this user”, and choose “{choice}” under “Erase for”."
+    )
 
 
 def _on_its_node(name: str) -> str:

@@ -35,6 +35,7 @@ from node.privacy.answer_letter import RequestFile, letter
 from node.privacy.operations.erasures import READERS, find_request
 from node.privacy.operations.holds import Label
 from node.privacy.operations.leftovers import checked_again
+from node.privacy.operations.names import node_names
 from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput
 from storage.identity.clock import is_future
@@ -106,7 +107,7 @@ class ChangeRequestInput(RequestNumber):
     refusal_ground: Annotated[str, described(enum=sorted(REFUSALS))] | None = None
 
 
-class RequestFields(Result):
+class RequestFields(Result, kw_only=True):
     """A data subject request; `decision` is null until it is answered."""
 
     request: int
@@ -119,6 +120,7 @@ class RequestFields(Result):
     decision: str | None
     refusal_ground: str | None
     decided_at: Time | None
+    missing_nodes: Omittable[list[str]] = UNSET  # that an export or a restriction did not reach
 
 
 class RequestInfo(RequestFields):
@@ -149,7 +151,14 @@ class RequestPage(CursorPage):
     limit: UsedLimit = UNSET
 
 
-def _request_info(request: SubjectRequest) -> RequestInfo:
+def _missing_nodes(call: Call, request: SubjectRequest) -> list[str]:
+    if not request.unreached:
+        return []
+    names = node_names(call.services)
+    return sorted(names.get(each, each[:8]) for each in request.missing_nodes)
+
+
+def _request_info(call: Call, request: SubjectRequest) -> RequestInfo:
     return RequestInfo(
         request=request.number,
         reference=request.reference,
@@ -161,6 +170,7 @@ def _request_info(request: SubjectRequest) -> RequestInfo:
         decision=request.decision,
         refusal_ground=request.refusal_ground,
         decided_at=iso_time(request.decided_at),
+        missing_nodes=_missing_nodes(call, request) or UNSET,
         erasures=list(request.erasures),
     )
 
@@ -175,7 +185,7 @@ async def add_request(call: Call, given: NewRequestInput) -> RequestInfo:
     if is_future(received, now):
         raise InvalidInput("received is in the future")
     checked = now if given.identity_checked else None
-    return _request_info(await call.services.db.transact(_add, given, received, checked))
+    return _request_info(call, await call.services.db.transact(_add, given, received, checked))
 
 
 @operation(READERS, Route("GET", "/api/requests"))
@@ -185,7 +195,9 @@ async def list_requests(call: Call, given: RequestListInput) -> RequestPage:
         subject_requests.page, answered=given.answered, before=given.cursor, limit=given.limit
     )
     cursor = str(rows[-1].number) if len(rows) == given.limit else UNSET
-    return RequestPage([*map(_request_info, rows)], given.limit, next_cursor=cursor)
+    return RequestPage(
+        [_request_info(call, each) for each in rows], given.limit, next_cursor=cursor
+    )
 
 
 @operation(READERS, Route("GET", "/api/requests/{id}"))
@@ -201,7 +213,9 @@ async def get_request(call: Call, given: RequestNumber) -> RequestDetails:
         )
         for erasure_id, each in zip(found.request.erasures, found.erasures, strict=True)
     ]
-    return RequestDetails(**structs.asdict(_request_info(found.request)) | {"erasures": states})
+    return RequestDetails(
+        **structs.asdict(_request_info(call, found.request)) | {"erasures": states}
+    )
 
 
 @operation(READERS, Route("GET", "/api/requests/{id}/letter", answers=(TEXT,)))
@@ -237,7 +251,7 @@ async def change_request(call: Call, given: ChangeRequestInput) -> RequestInfo:
     if given.refusal_ground is not None and given.refusal_ground not in REFUSALS:
         raise not_allowed("refusal_ground", one_of(sorted(REFUSALS)), given.refusal_ground)
     now = call.services.local.wall()
-    return _request_info(await call.services.db.transact(_change, given, now))
+    return _request_info(call, await call.services.db.transact(_change, given, now))
 
 
 async def _add(

@@ -102,6 +102,7 @@ class LeftoverInfo(Result):
     """A place where data under an erased user's id is `known` to be left, or may be.
 
     `text` says where, and `remedy` which call removes the data or settles the doubt.
+    `page_remedy` is the same as a step in the web page, if that has one.
     """
 
     cause: LeftoverCause
@@ -112,6 +113,7 @@ class LeftoverInfo(Result):
     node: str | None  # its name
     agent: str | None
     project: str | None
+    page_remedy: Omittable[str] = msgspec.UNSET
 
 
 class ErasureInfo(Result):
@@ -221,6 +223,7 @@ def completeness(erasure: ErasureStatus, names: Mapping[str, str]) -> dict[str, 
                 node=each.former_name or names.get(node_id or ""),
                 agent=each.agent,
                 project=each.project,
+                page_remedy=each.page_remedy or msgspec.UNSET,
             )
         )
     return {"complete": erasure.complete, "leftovers": leftovers}

@@ -17,7 +17,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal, TypeAlias
 from msgspec import UNSET, structs
 from pydantic import Field
 
-from erasure.requests import ErasureStatus, requester_of
+from erasure.requests import ErasureStatus
 from erasure.selection import Consent, erasure_of
 from gossip import views
 from gossip.drivers.deletions.officer_exchange import NotAnswered
@@ -43,10 +43,10 @@ from node.api.results import CursorPage, Omittable, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.forget import checked_filters
 from node.privacy.finder import Conditions
-from node.privacy.members import Officer
 from node.privacy.operations.erasures import RequestInput, read_request, start_erasure
 from node.privacy.operations.holdings import Holdings, describe_holdings
 from node.privacy.operations.names import node_names
+from node.privacy.operations.reach import officer_of
 from node.privacy.operations.results import begun_erasure
 from node.search.operations.recall import OwnFilters, resolve_filters
 from node.search.query import MAX_QUERY_CHARACTERS
@@ -200,7 +200,7 @@ async def search_subject(call: Call, given: SubjectSearchInput) -> SubjectMatche
     wanted = _conditions(given)
     paging: dict[str, Any] = {"after": given.cursor, "limit": given.limit, "whole": given.whole}
     if (member := _remote_node(call, given)) is not None:
-        found = await _officer(call).search(member, wanted, **paging)
+        found = await officer_of(call).search(member, wanted, **paging)
     else:
         found = await services.subjects.search(wanted, _searched_part(call), **paging)
     node_id = member or services.local.node_id
@@ -233,7 +233,7 @@ async def search_subject(call: Call, given: SubjectSearchInput) -> SubjectMatche
 async def report_subject(call: Call, given: SubjectInput) -> SubjectReport:
     """What one node has about a person: how much, where, since when, and who may read it."""
     if (member := _remote_node(call, given)) is not None:
-        held = await _officer(call).report(member, _conditions(given))
+        held = await officer_of(call).report(member, _conditions(given))
     else:
         held = await call.services.subjects.report(_conditions(given), _searched_part(call))
 
@@ -450,7 +450,7 @@ async def _consents(
     NotAnswered if such a home does not reply, and NotFound if it does not find all its memories in
     the credential's project.
     """
-    answers = await _officer(call).ask_consent(
+    answers = await officer_of(call).ask_consent(
         scope, {home: sorted(theirs) for home, theirs in by_home.items()}, only_count=only_count
     )
     for home, answer in answers.items():
@@ -518,13 +518,6 @@ def _conditions(given: SubjectInput) -> Conditions:
 def _searched_part(call: Call) -> SearchedPart:
     bound = call.credential.bound
     return SearchedPart(bound.agent_id, bound.project_id) if bound else SearchedPart()
-
-
-def _officer(call: Call) -> Officer:
-    bound = call.credential.bound
-    services = call.services
-    requester = requester_of(services.local, call.credential.actor)
-    return Officer(services.mesh, requester, bound.project_id if bound else None)
 
 
 def _remote_node(call: Call, given: SubjectInput) -> NodeId | None:

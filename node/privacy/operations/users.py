@@ -11,12 +11,10 @@ from dataclasses import dataclass, replace
 from typing import Annotated
 
 import trio
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from erasure import backup_keys, legal_holds, user_records, users
 from erasure.erasure_context import HoldInForce
-from erasure.logged_scopes import log_restriction
-from erasure.offline.glossary import TIERS
 from erasure.progress import are_confirmed
 from erasure.requests import ErasureStatus
 from erasure.tier_registry import check_catalog, user_tables
@@ -24,14 +22,15 @@ from erasure.tombstone import NoSigningKey
 from gossip.drivers.deletions.officer_exchange import NotAnswered
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
-from node.api.inputs import Day, Input, Name, UserName, described
+from node.api.inputs import Day, Input, Name, SequenceNumber, UserName, described
 from node.api.operation import Call, operation
-from node.api.results import JsonObject, Result, Time, encode
+from node.api.results import Omittable, Result, Time, encode
 from node.api.route import NDJSON, Reply, Route
 from node.memory.forget import MAX_IDS
-from node.memory.operations.transfer import ExportLine, encode_export
-from node.privacy import restriction
+from node.memory.operations.transfer import ExportLine
+from node.privacy import asks, restriction
 from node.privacy.members import ask_holdings
+from node.privacy.operations import reach
 from node.privacy.operations.erasures import (
     READERS,
     RequestInput,
@@ -47,23 +46,29 @@ from node.privacy.operations.holdings import (
     past_erasures,
     read_erasures,
 )
-from node.privacy.operations.holds import HoldInfo, Label, hold_facts, hold_info
+from node.privacy.operations.holds import (
+    RESTRICTION_STEP,
+    HoldInfo,
+    Label,
+    hold_everywhere,
+    hold_facts,
+)
 from node.privacy.operations.leftovers import with_leftovers
 from node.privacy.operations.names import key_holder_names
+from node.privacy.operations.reach import NodeReached
 from node.privacy.operations.results import begun_erasure
+from node.privacy.operations.user_lines import UserRecord, memory_lines, records_of
 from node.privacy.operations.waiting import await_erasures
 from node.privacy.periods import reported_periods
 from node.privacy.spellings import other_spellings
 from node.privacy.viewers import find_viewers
 from storage.errors import Conflict, InvalidInput, ScopeErased
-from storage.local_node import LocalNode
-from storage.model import Memory, MemoryId, Scope, ScopeKind, id_text, iso_time
+from storage.model import MemoryId, Scope, ScopeKind, id_text, iso_time
 from storage.postgres.pool import Tx
-from storage.rows.deletion import holdings, tombstones, user_scopes
+from storage.rows.deletion import holdings, user_scopes
 from storage.rows.deletion.holdings import PeerCopies
-from storage.rows.memory import memories
 from storage.rows.privacy import restrictions
-from storage.table_registry import TableTier
+from storage.rows.privacy.personal_texts import Whose
 from storage.user_scope import UserScope
 
 
@@ -99,12 +104,24 @@ class EraseUserInput(RequestInput):
 
 
 @dataclass(slots=True, kw_only=True)
+class RestrictUserInput(UserInput):
+    """A user of one agent, or of all agents in a `project`.
+
+    `subject_request` is the number of a request in the register, which then has the nodes that
+    were not reached as `missing_nodes`.
+    """
+
+    subject_request: SequenceNumber = None
+
+
+@dataclass(slots=True, kw_only=True)
 class HoldUserInput(UserInput):
-    """The user whose memories are held, and why."""
+    """The user whose memories are held, and why. `repeats` is as for `place_hold`."""
 
     ground: Annotated[str, described(enum=sorted(legal_holds.GROUNDS))]  # its legal basis
     by: Label | None = None
     review_date: Day = None
+    repeats: SequenceNumber = None
 
 
 class UserReport(Holdings):
@@ -121,20 +138,13 @@ class UserReport(Holdings):
     other_agents: list[str]  # agents outside this report with data for the same user
 
 
-class UserRecord(Result):
-    """A line of a user's export that is no live memory: a row of the tier `record`."""
-
-    record: str
-    what: str
-    fields: JsonObject
-
-
 class UserRestriction(Result):
-    """Whether the user is restricted now, and how many memories the call hid or restored."""
+    """Whether the user is restricted now, and how many memories the call hid or restored here."""
 
     restricted: bool
     changed: int
     other_nodes: list[str]  # members that may have their own data for the user
+    nodes: Omittable[list[NodeReached]] = UNSET  # the members that were asked to do the same
 
 
 async def _user(call: Call, given: UserInput | EraseUserInput) -> UserScope:
@@ -158,9 +168,7 @@ async def _user(call: Call, given: UserInput | EraseUserInput) -> UserScope:
 
 
 async def _is_restricted(call: Call, user: UserScope) -> bool:
-    agent = call.services.agents.known(user.owner.id)
-    project_id = None if agent is None else agent.project_id
-    return await call.services.db.read(user_scopes.is_restricted, user, project_id)
+    return await restriction.is_restricted(call.services.writing, user)
 
 
 async def _memory_ids(tx: Tx, user: UserScope) -> list[MemoryId]:
@@ -378,26 +386,22 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
     )
 
 
+async def exported_owner(call: Call, given: ExportUserInput) -> Scope | None:
+    """The agent or project of an export, or None for all agents. Raises as `_user`."""
+    if given.all_agents:
+        _check_all_agents(call, given)
+        return None
+    return (await _user(call, given)).owner
+
+
 async def _exported_scopes(call: Call, given: ExportUserInput) -> list[UserScope]:
     """The scopes of an export, once the node has stored what waits in its buffers."""
-    if not given.all_agents:
-        user = await _user(call, given)
-        await call.services.store_waiting()
-        return [user]
-    _check_all_agents(call, given)
+    owner = await exported_owner(call, given)
     await call.services.store_waiting()
+    if owner is not None:
+        return [UserScope.of(owner, given.user_id)]
     agents = {agent_id for agent_id, _ in await call.services.db.read(users.owners, given.user_id)}
     return [UserScope.of(Scope(ScopeKind.AGENT, each), given.user_id) for each in sorted(agents)]
-
-
-async def _exportable(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
-    erased = await tombstones.existing(tx, ids)
-    restricted = await restrictions.among(tx, ids)
-    return [
-        row
-        for row in await memories.by_ids(tx, ids)
-        if row.id not in erased and (row.deleted_at is None or row.id in restricted)
-    ]
 
 
 @operation(
@@ -409,7 +413,7 @@ async def _exportable(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
 async def export_user(call: Call, given: ExportUserInput) -> Reply[ExportLine]:
     """Export the memories that this node holds for a user, private and restricted ones too.
 
-    For an access request, add the result of `export_user_records`.
+    For an access request, use `copy_user`, which has all records of all nodes.
     """
     db = call.services.db
     scopes = await _exported_scopes(call, given)
@@ -419,18 +423,10 @@ async def export_user(call: Call, given: ExportUserInput) -> Reply[ExportLine]:
         call.set_database_caller()  # another task streams the response
         for start in range(0, len(ids), MAX_IDS):
             call.authority.check(call.credential)  # raises when it was revoked meanwhile
-            if rows := await db.read(_exportable, ids[start : start + MAX_IDS]):
-                yield await encode_export(call, rows)
+            if found := await memory_lines(call.services, ids[start : start + MAX_IDS]):
+                yield found
 
     return Reply(stream=lines(), media_type=NDJSON)
-
-
-async def _records(tx: Tx, tier: TableTier, rids: list[str], user_id: str) -> list[UserRecord]:
-    if tier.name == "pg.memories":
-        exported = {row.id.hex() for row in await _exportable(tx, [*map(bytes.fromhex, rids)])}
-        rids = [each for each in rids if each not in exported]
-    found = await user_records.read(tx, tier, rids, user_id)
-    return [UserRecord(tier.name, TIERS[tier.name], each) for each in found]
 
 
 @operation(
@@ -452,55 +448,57 @@ async def export_user_records(call: Call, given: ExportUserInput) -> Reply[UserR
         call.set_database_caller()  # another task streams the response
         for tier, rids in pages:
             call.authority.check(call.credential)  # raises when it was revoked meanwhile
-            if found := await db.read(_records, tier, rids, given.user_id):
+            if found := await db.read(records_of, tier, rids, given.user_id):
                 yield b"".join(encode(each) + b"\n" for each in found)
 
     return Reply(stream=lines(), media_type=NDJSON)
 
 
-async def _set_restricted(
-    tx: Tx, node: LocalNode, user: UserScope, restricted: bool
-) -> tuple[list[MemoryId], list[str]]:
-    """The user's memories, and the other members that have their own agents in the scope."""
-    row = await users.lock(tx, node, user)
-    if row.open_epoch is None:
-        raise ScopeErased("the user is being erased")
-    await user_scopes.set_restricted(tx, row.scope_id, restricted=restricted)
-    log_restriction(tx, node, user, restricted=restricted)
-    others = await users.members(tx, node, user) if user.owner.project_id else ()
-    return await _memory_ids(tx, user), sorted(each.hex() for each in others)
-
-
 @operation(Permission.ERASE, Route("POST", "/api/users/restrict"), rate="admin")
-async def restrict_user(call: Call, given: UserInput) -> UserRestriction:
-    """Hide a user's memories from all agents and peers, and refuse new ones, until it is lifted."""
+async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction:
+    """Hide a user's memories from all agents and peers, and refuse new ones, until it is lifted.
+
+    For a project, every member that allows this node does the same; `nodes` names the others.
+    """
     user = await _user(call, given)
+    await reach.check_request(call, given.subject_request)
     services = call.services
-    ids, others = await services.db.transact(_set_restricted, services.local, user, True)
-    changed = 0
-    for start in range(0, len(ids), MAX_IDS):
-        part = ids[start : start + MAX_IDS]
-        done = await restriction.restrict(services.writing, part, actor=call.credential.actor)
-        changed += len(done.new)
-    return UserRestriction(True, changed, others)
+    whose = Whose(given.user_id, user.owner)
+    at = services.local.wall()
+    actor = call.credential.actor
+    changed = await restriction.restrict_user(services.writing, user, actor=actor, at=at)
+    asked = dict.fromkeys(reach.homes_of(call, user.owner), (asks.Restrict(whose, at),))
+    nodes = await reach.change_members(call, asked)
+    await reach.note_step(call, given.subject_request, RESTRICTION_STEP, whose, nodes)
+    return UserRestriction(True, changed, await _other_nodes(call, user), nodes or UNSET)
 
 
 @operation(Permission.ERASE, Route("POST", "/api/users/unrestrict"), rate="admin")
 async def unrestrict_user(call: Call, given: UserInput) -> UserRestriction:
-    """Lift the restriction of a user and of all their memories."""
+    """Lift the restriction of a user and of all their memories, on the same nodes."""
     user = await _user(call, given)
-    services = call.services
-    ids, others = await services.db.transact(_set_restricted, services.local, user, False)
-    if await _is_restricted(call, user):
-        raise Conflict("the user is restricted for the agent's project; lift it there")
-    hidden = sorted(await services.db.read(restrictions.among, ids))
-    lifted = await restriction.lift(services.writing, hidden, actor=call.credential.actor)
-    return UserRestriction(False, len(lifted), others)
+    lifted = await restriction.lift_user(call.services.writing, user, actor=call.credential.actor)
+    ask = asks.Lift(Whose(given.user_id, user.owner))
+    nodes = await reach.change_members(
+        call, dict.fromkeys(reach.homes_of(call, user.owner), (ask,))
+    )
+    return UserRestriction(False, lifted, await _other_nodes(call, user), nodes or UNSET)
+
+
+async def _other_nodes(call: Call, user: UserScope) -> list[str]:
+    """The other members that have their own agents in the scope."""
+    if user.owner.project_id is None:
+        return []
+    members = await call.services.db.read(users.members, call.services.local, user)
+    return sorted(each.hex() for each in members)
 
 
 @operation(Permission.ERASE, Route("POST", "/api/users/hold"), rate="admin")
 async def hold_user(call: Call, given: HoldUserInput) -> HoldInfo:
-    """Protect a user's present and future memories from deletion until the hold is released."""
+    """Protect a user's present and future memories from deletion until the hold is released.
+
+    Every member of the project that allows this node places the same hold.
+    """
     facts = hold_facts(call, given.ground, given.by, given.review_date)
     user = await _user(call, given)
-    return hold_info(call, await legal_holds.place(call.services.erasure, user, facts))
+    return await hold_everywhere(call, user, Whose(given.user_id, user.owner), facts, given.repeats)

@@ -77,7 +77,7 @@ function summary({ names, nodes }, matches) {
 function Review({ search, unticked, untick, ...given }) {
   const matches = useMemo(() => mergeMatches(search.nodes), [search]);
   const ticked = useMemo(() => matches.filter((each) => !unticked.has(keyOf(each))), [matches, unticked]);
-  const [restricted, markRestricted] = useState(new Set());
+  const [restricted, markRestricted] = useState(new Map());
   const nodeName = (id) => search.nodes.find((node) => node.id === id)?.name ?? short(id);
   const selection = { ...search, ticked, unticked, nodeName };
   return html`<p role="status">${summary(search, matches)}</p>

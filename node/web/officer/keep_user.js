@@ -4,18 +4,26 @@ import { post } from "../api.js";
 import { Choice } from "../parts.js";
 import { Confirm, withinRateLimit } from "../work.js";
 import { HoldFields, holdFacts } from "./hold_form.js";
+import { changedOn, outcomesOf, resultOf } from "./outcome.js";
 import { O } from "./texts.js";
 
 const K = O.keepUser;
 
-/** `choices` are agents and projects, as `ownerChoices` gives them. `finish` gets a sentence about the result. */
+async function send(action, body, report) {
+  const answer = await withinRateLimit(() => post(`/api/users/${action}`, body), report);
+  const nodes = outcomesOf([answer]);
+  const said = action === "hold" ? K.hold.done(answer) : K[action].done(answer.changed + changedOn(nodes));
+  return resultOf(said, nodes, (again) => send(action, { ...body, repeats: answer.hold }, again));
+}
+
+/** `choices` are agents and projects, as `ownerChoices` gives them. `finish` gets the result. */
 export function KeepUser({ user, choices, answering, finish, cancel }) {
   const [action, chooseAction] = useState("restrict");
   const [owner, chooseOwner] = useState(choices[0].label);
   const act = async (form, report) => {
     const { fields } = choices.find((each) => each.label === owner);
-    const body = { user_id: user, ...fields, ...(action === "hold" && holdFacts(form)) };
-    finish(K[action].done(await withinRateLimit(() => post(`/api/users/${action}`, body), report)));
+    const further = { hold: () => holdFacts(form), restrict: () => ({ subject_request: answering.request?.request }) };
+    finish(await send(action, { user_id: user, ...fields, ...further[action]?.() }, report));
   };
   return html`<${Confirm} texts=${{ title: K.title, ...K[action] }} act=${act} cancel=${cancel}>
     <${Choice} label=${K.action} value=${action} options=${Object.entries(K.actions)} change=${chooseAction} />

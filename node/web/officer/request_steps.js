@@ -25,6 +25,7 @@ export function Due({ request }) {
 export function nextStep(request, reviews) {
   if (request.decision) return N.send;
   if (!request.identity_checked_at) return N.identity;
+  if (request.missing_nodes) return N.reachAll(request.missing_nodes);
   if (!request.erasures.length) return N.rights[request.basis] ?? (request.basis.startsWith("gdpr") ? N.erase : N.eraseNamed);
   return reviews?.length ? stepAfterErasures(reviews) : N.check;
 }

@@ -1,27 +1,64 @@
-/** Reads, places and lifts restrictions of this node's memories, in batches that the node accepts. */
-import { getAll, post } from "../api.js";
+/** Reads, places and lifts restrictions of memories on all nodes, in batches that this node accepts. */
+import { get, post } from "../api.js";
 import { withinRateLimit } from "../work.js";
-import { inPieces } from "./search.js";
+import { changedOn, outcomesOf, resultOf } from "./outcome.js";
+import { causeOf, inPieces } from "./search.js";
 import { O } from "./texts.js";
 
 const BATCH = 500;
+const MOST_OF_A_NODE = 10_000;
 
-export const restrictedMemories = () => getAll("/api/restrictions", "memories", { limit: 1000 });
+async function restrictedAt(node) {
+  const memories = [];
+  let page = {};
+  do {
+    page = await get("/api/restrictions", { limit: 1000, node_id: node, cursor: page.nextCursor });
+    memories.push(...page.memories.map((each) => ({ ...each, node })));
+  } while (page.nextCursor);
+  return { memories, members: page.members ?? {} };
+}
 
-async function inBatches(path, ids, report) {
+/**
+ * The restricted `memories`, each with its `node` unless that is this one, and `sentences` about the nodes that were not
+ * read. After a search, only the `searched` nodes with matches are asked.
+ */
+export async function restrictedMemories(searched) {
+  const own = await restrictedAt(undefined);
+  const members = Object.entries(own.members).filter(([id]) => searched?.some((node) => node.id === id && node.matches.length) ?? true);
+  const others = await Promise.allSettled(members.map(([id]) => restrictedAt(id)));
+  const sentences = others.map(({ reason }, at) => reason && O.reach.missed({ name: members[at][1], why: causeOf(reason) }));
+  return { memories: [...own.memories, ...others.flatMap(({ value }) => value?.memories ?? [])], sentences: sentences.filter(Boolean) };
+}
+
+/** The last call has all that concerns other nodes, so that a node that is down is waited for once. */
+async function inBatches(path, { memories = [], elsewhere, ...request }, report) {
+  const bodies = inPieces(memories, BATCH).map((ids) => ({ memories: ids }));
+  const last = { ...bodies.pop(), elsewhere, ...request };
   const answers = [];
-  for (const memories of inPieces(ids, BATCH)) {
+  for (const body of [...bodies, last]) {
     const done = answers.length * BATCH;
-    report({ text: O.selection.progress(done, ids.length), done, of: ids.length });
-    answers.push(await withinRateLimit(() => post(path, { memories }), report));
+    if (memories.length) report({ text: O.selection.progress(done, memories.length), done, of: memories.length });
+    answers.push(await withinRateLimit(() => post(path, body), report));
   }
   return answers;
 }
 
-export const restrict = (ids, report) => inBatches("/api/restrictions", ids, report);
+/** `fields` are those of a call, with any number of `memories`. Returns what `Outcome` shows. */
+export async function restrict(fields, leftOut, report) {
+  const answers = await inBatches("/api/restrictions", fields, report);
+  const nodes = outcomesOf(answers);
+  const count = answers.flatMap((each) => each.restricted).length + changedOn(nodes);
+  return resultOf(O.restrict.done(count), nodes, (again) => restrict(fields, leftOut, again), leftOut);
+}
 
-/** Returns a sentence about the result. */
-export async function lift(ids, report) {
-  const answers = await inBatches("/api/restrictions/lift", ids, report);
-  return O.lift.done(answers.flatMap((each) => each.lifted).length);
+/** `memories` are from `restrictedMemories`. Returns what `Outcome` shows. */
+export async function lift(memories, report) {
+  const idsOf = (some) => some.map((each) => each.id);
+  const byNode = Map.groupBy(memories.filter((each) => each.node), (each) => each.node);
+  const elsewhere = [...byNode].flatMap(([node, theirs]) => inPieces(idsOf(theirs), MOST_OF_A_NODE).map((ids) => ({ node_id: node, memories: ids })));
+  const fields = { memories: idsOf(memories.filter((each) => !each.node)), elsewhere: elsewhere.length ? elsewhere : undefined };
+  const answers = await inBatches("/api/restrictions/lift", fields, report);
+  const nodes = outcomesOf(answers);
+  const count = answers.flatMap((each) => each.lifted).length + changedOn(nodes);
+  return resultOf(O.lift.done(count), nodes, (again) => lift(memories, again));
 }

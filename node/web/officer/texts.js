@@ -6,9 +6,6 @@ const memories = (count) => counted(count, "memory", "memories");
 const matches = (count) => counted(count, "match", "matches");
 const onItsPage = "Repeat the search on that node's page";
 
-const onOtherMembers = ({ other_nodes: nodes }) =>
-  nodes.length ? `The project has ${counted(nodes.length, "other node", "other nodes")}; do the same there.` : "";
-
 const { other, ...erasureBases } = T.bases;
 const exemptions = {
   "gdpr-17-3-a": "GDPR 17(3)(a): freedom of expression",
@@ -115,6 +112,11 @@ export const O = {
       "gdpr-20": exportData,
       "gdpr-21": restrictData,
     },
+    reachAll: (nodes) => ({
+      short: "Reach the other nodes",
+      long: `The export or restriction did not cover ${listed(nodes)}. Repeat it from the links below once that is possible.`,
+      isUnfinished: true,
+    }),
     check: { short: "Check the erasure, and answer", long: "What the erasure has left is not known yet.", isUnfinished: true },
     contradiction: { short: "Ask the operator", long: "The signed documents contradict each other. The erasure's details say how.", isUnfinished: true },
     eraseRest: { short: "Erase the rest", long: "Data is left under the person's ID. The erasure's details say where.", isUnfinished: true },
@@ -151,7 +153,7 @@ export const O = {
   person: {
     title: "Find what is written about a person",
     names: "Names, addresses and numbers, one on each line",
-    help: "A memory matches a line if its text has all of the line's words, in any form, or if its speaker, tags, metadata or an earlier text contain the line. The search also finds what the knowledge graph says about a name.",
+    help: "A memory matches a line if its text has all of the line's words, in any form, or if its speaker, tags, metadata or an earlier text contain the line. A phone number matches however it is written. The search also finds what the knowledge graph says about a name.",
     submit: "Search all nodes",
     noNames: "Enter a name or an address.",
     searchingHere: (count) => `Searching this node: ${matches(count)} so far.`,
@@ -217,18 +219,29 @@ export const O = {
   selection: {
     count: (ticked, all) => `${numbers.format(ticked)} of ${matches(all)} ticked`,
     export: "Export",
-    exported: (count) => `The file has ${matches(count)} with the whole texts.`,
+    saveList: "Save the list",
+    listSaved: (count) => `The list has ${matches(count)}, and the commands can read it.`,
     open: { restrict: "Restrict …", lift: "Lift the restriction …", hold: "Hold …", erase: "Erase …" },
     progress: (done, all) => `${numbers.format(done)} of ${memories(all)} are done.`,
-    noneHere: "This node can do that for none of the ticked matches.",
+    notSearched: (nodes) => `The search did not fully cover ${listed(nodes)}, so this misses what else may be there.`,
     queries: (count) => `This does not cover logged queries, of which the selection has ${numbers.format(count)}.`,
+  },
+  copy: {
+    asking: "Asking the nodes …",
+    progress: (bytes) => `Receiving the copy: ${numbers.format(Math.ceil(bytes / 1000))} kB so far.`,
+    saved: (count) => `The copy has ${counted(count, "text", "texts")}. Read its page before you send it, since it may mention other people.`,
+    nothing: "Nothing was found, so no file was saved. IDs are compared exactly.",
+    incomplete: "Export again once every node can be read.",
+  },
+  reach: {
+    reached: (nodes) => `This also covers ${listed(nodes)}.`,
+    missed: ({ name, why }) => `The node ${name} was not reached, because ${why}.`,
   },
   restrict: {
     title: "Restrict the selection",
-    ask: (count) => `This hides ${memories(count)} of this node from all agents, and other nodes delete their copies. This node keeps the memories until you erase them.`,
+    ask: (count) => `This hides ${memories(count)} from all agents. The node of each memory keeps it until you erase it, and other nodes delete their copies.`,
     yes: "Restrict",
-    done: (count) => `${counted(count, "memory is", "memories are")} restricted.`,
-    elsewhere: (node, count) => `Not restricted: ${memories(count)} of ${node}. ${onItsPage}, and restrict them there.`,
+    done: (count) => `${counted(count, "more memory is", "more memories are")} restricted.`,
   },
   lift: {
     title: "Lift the restriction",
@@ -238,11 +251,10 @@ export const O = {
   },
   hold: {
     title: "Place a legal hold",
-    ask: (count) => `This protects ${memories(count)} on this node from every deletion until the hold is released. Copies on other nodes are not protected.`,
+    ask: (count) => `This protects ${memories(count)} from every deletion until the hold is released, on every node that allows this one.`,
     by: "Ticket or office",
     yes: "Place the hold",
-    done: (hold) => `Hold ${hold.hold} protects ${memories(hold.memories)} on this node.`,
-    elsewhere: (node, count) => `Not protected on ${node}: ${memories(count)} of that node. ${onItsPage}, and hold them there.`,
+    done: (hold) => `Hold ${hold.hold} protects ${memories(hold.memories)}.`,
   },
   keepUser: {
     open: "Restrict or hold …",
@@ -251,24 +263,24 @@ export const O = {
     actions: { restrict: "Restrict", unrestrict: "Lift the restriction", hold: "Place a legal hold" },
     whose: "For",
     restrict: {
-      ask: "This hides the user's memories on this node from all agents, and refuses new ones until you lift the restriction.",
+      ask: "This hides the user's memories from all agents, and refuses new ones until you lift the restriction. For a project, it reaches every node that allows this one.",
       yes: "Restrict",
-      done: (result) => `The user is restricted on this node, which hides ${memories(result.changed)} more. ${onOtherMembers(result)}`,
+      done: (count) => `The user is restricted, which hides ${memories(count)} more.`,
     },
     unrestrict: {
       ask: "This lets agents read and store the user's memories again. Inform the person first.",
       yes: "Lift",
-      done: (result) => `The restriction is lifted, and agents can read ${memories(result.changed)} again. ${onOtherMembers(result)}`,
+      done: (count) => `The restriction is lifted, and agents can read ${memories(count)} again.`,
     },
     hold: {
-      ask: "This protects the user's present and future memories on this node from every deletion until the hold is released.",
+      ask: "This protects the user's present and future memories from every deletion until the hold is released, on every node that allows this one.",
       yes: "Place the hold",
-      done: ({ hold }) => `Hold ${hold} protects the user's memories on this node.`,
+      done: ({ hold }) => `Hold ${hold} protects the user's memories.`,
     },
   },
   holds: {
     title: "Holds and restrictions",
-    about: "Both apply to this node only. To place one, or to lift all restrictions of one person, first find the user or what is written about them.",
+    about: "Releasing or lifting one also reaches the other nodes. To place one, or to lift all restrictions of one person, first find the user or what is written about them.",
     find: "Find the data",
     holds: "Legal holds",
     noHolds: "No legal holds.",

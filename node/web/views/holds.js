@@ -1,6 +1,7 @@
-/** This node's legal holds and restrictions, and the ways to release and lift them. */
+/** Legal holds and restrictions, and the ways to release and lift them. */
 import { html, useState } from "../vendor/preact.js";
 import { getAll, remove } from "../api.js";
+import { LeftOut, Outcome, outcomesOf, resultOf } from "../officer/outcome.js";
 import { lift, restrictedMemories } from "../officer/restrictions.js";
 import { O } from "../officer/texts.js";
 import { Answer, Table, may, number, useAnswer } from "../parts.js";
@@ -10,36 +11,38 @@ const H = O.holds;
 
 /**
  * A table whose rows each have a button that asks, runs `end` for the row, and then `reload`.
- * `texts` gives the texts of the question for a row, and `end` returns a sentence about its result.
+ * `texts` gives the texts of the question for a row, and `end` returns its result.
  */
 function Endable({ texts, end, reload, me, columns, ...table }) {
   const [chosen, choose] = useState(null);
-  const [said, say] = useState("");
-  const act = async (_, report) => {
-    say(await end(chosen, report));
+  const [result, show] = useState(null);
+  const ended = async (outcome) => {
+    show(outcome);
     await reload();
     choose(null);
   };
+  const act = async (_, report) => ended(await end(chosen, report));
   const button = (row) => html`<button class="link" aria-label=${texts(row).title} onClick=${() => choose(row)}>${texts(row).open}</button>`;
   return html`<h2>${table.name}</h2>
-    <p role="status">${said}</p>
+    <${Outcome} result=${result} show=${ended} />
     ${chosen && html`<${Confirm} key=${texts(chosen).title} texts=${texts(chosen)} act=${act} cancel=${() => choose(null)} />`}
     <${Table} ...${table} columns=${[...columns, may(me, "erase") && [H.action, button, "action"]]} />`;
 }
 
 async function release({ hold }, report) {
-  await withinRateLimit(() => remove(`/api/holds/${hold}`), report);
-  return H.released(hold);
+  const answer = await withinRateLimit(() => remove(`/api/holds/${hold}`), report);
+  return resultOf(H.released(hold), outcomesOf([answer]), (again) => release({ hold }, again));
 }
 
-/** The restricted memories by the call that restricted them, which gave them all one time; newest first. */
+/** The restricted memories by the call that restricted them, which gave them all one time on all nodes; newest first. */
 async function restrictions() {
-  const byTime = Map.groupBy(await restrictedMemories(), (each) => each.restricted_at);
-  return [...byTime].map(([at, memories]) => ({ at, memories })).sort((a, b) => b.at.localeCompare(a.at));
+  const { memories: all, sentences } = await restrictedMemories();
+  const byTime = Map.groupBy(all, (each) => each.restricted_at);
+  return { rows: [...byTime].map(([at, memories]) => ({ at, memories })).sort((a, b) => b.at.localeCompare(a.at)), sentences };
 }
 
 const moment = (at) => `${at.slice(0, 19).replace("T", " ")} UTC`;
-const liftRow = ({ memories }, report) => lift(memories.map((each) => each.id), report);
+const liftRow = ({ memories }, report) => lift(memories, report);
 const liftTexts = ({ at, memories }) => ({ ...O.lift, title: H.liftOf(moment(at)), open: H.lift, ask: `${O.lift.ask(memories.length)} ${H.usersStay}` });
 
 const Lists = ({ holds, restricted, ...given }) => html`
@@ -51,11 +54,12 @@ const Lists = ({ holds, restricted, ...given }) => html`
     [H.placed, (row) => html`<time>${row.placed_at.slice(0, 10)}</time>`],
     [H.review, (row) => html`<time>${row.review_at?.slice(0, 10) ?? "–"}</time>`],
   ]} />
-  <${Endable} name=${H.restrictions} rows=${restricted} none=${H.noRestrictions} texts=${liftTexts} end=${liftRow} ...${given} columns=${[
+  <${Endable} name=${H.restrictions} rows=${restricted.rows} none=${H.noRestrictions} texts=${liftTexts} end=${liftRow} ...${given} columns=${[
     [H.restricted, (row) => html`<time>${moment(row.at)}</time>`, "lead"],
     [H.memories, (row) => number(row.memories.length), "number"],
     [H.agents, (row) => [...new Set(row.memories.map((each) => each.agent))].sort().join(", ")],
-  ]} />`;
+  ]} />
+  <${LeftOut} sentences=${restricted.sentences} />`;
 
 export default function Holds({ me }) {
   const found = useAnswer(() => Promise.all([getAll("/api/holds", "holds"), restrictions()]), []);

@@ -3,10 +3,12 @@ import { html, useState } from "../vendor/preact.js";
 import { get } from "../api.js";
 import { EraseUser, Erased, ownerChoices } from "../erase_user.js";
 import { ExportUser } from "../export_user.js";
+import { Outcome } from "../officer/outcome.js";
 import { Fault, When, failed, may, useAnswer } from "../parts.js";
 import { Profile } from "../profile.js";
 import { dropUser, mayListUsers } from "../scope.js";
 import { T } from "../texts.js";
+import { WorkState, useWork } from "../work.js";
 import { TryPrompt } from "./context.js";
 import { MemoryList } from "./memories.js";
 import { SessionList } from "./sessions.js";
@@ -20,6 +22,8 @@ function User({ query, scope, me }) {
   const totals = useAnswer(() => get("/api/totals", scope.listed), []);
   const [asking, ask] = useState(false);
   const [erasure, erased] = useState(null);
+  const exporting = useWork();
+  const [result, show] = useState(null);
   if (erasure) return html`<div><h1>${U.erased}</h1><${Erased} erasure=${erasure} me=${me} /></div>`;
   const { data } = totals;
   const choices = ownerChoices(me, [scope.agent], scope.project ? [scope.project] : []);
@@ -28,10 +32,12 @@ function User({ query, scope, me }) {
       <div><h1><bdi>${scope.user}</bdi></h1>
         <p class="quiet">${data && (data.active_at ? html`${U.counts(data)} <${When} at=${data.active_at} />` : U.unknown)}</p></div>
       <p class="row">
-        ${may(me, "erase") && html`<${ExportUser} whose=${scope.owner} />`}
+        ${may(me, "erase") && html`<${ExportUser} whose=${{ user_id: scope.user, ...choices.at(-1).fields }} work=${exporting} show=${show} />`}
         ${(may(me, "erase") || may(me, "forget")) && html`<button class="danger" onClick=${() => ask(true)}>${T.eraseUser.open}</button>`}
       </p>
     </div>
+    <${WorkState} of=${exporting} />
+    <${Outcome} result=${result} />
     ${totals.fault && html`<${Fault} fault=${totals.fault} />`}
     ${asking && html`<${EraseUser} user=${scope.user} choices=${choices} me=${me} cancel=${() => ask(false)} erased=${([begun]) => {
       dropUser();

@@ -17,6 +17,7 @@ from storage.model import AgentId, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.memory import memories
+from storage.text.phone_numbers import pattern_for
 from storage.text.terms import any_form_of
 
 SQL = load("data_subjects")
@@ -90,6 +91,7 @@ async def search(
         who=list(traces.who),
         texts=list(traces.texts),
         queries=[any_form_of(text) for text in traces.texts],
+        phones=[pattern_for(text) for text in traces.texts],
         entities=list(traces.entities),
         metadata=traces.metadata,
         near=[memory_id for memory_id, _ in near],

@@ -80,6 +80,20 @@ async def place_on_memories(
     return hold_id, {row["memory_id"] for row in rows}
 
 
+async def place_on_absent(
+    tx: Tx, ids: Sequence[MemoryId], facts: HoldFacts, now: datetime, hold_id: int
+) -> None:
+    """Add memories that only other nodes have to a new hold."""
+    if ids:
+        values = msgspec.structs.asdict(facts)
+        await tx.execute(SQL.place_on_absent, hold_id=hold_id, ids=list(ids), now=now, **values)
+
+
+async def parts(tx: Tx, at: datetime) -> dict[int, set[MemoryId]]:
+    """The holds that were placed at a time, by number, each with the memories that it lists."""
+    return {row["hold_id"]: {*row["ids"]} for row in await tx.fetch(SQL.parts, at=at)}
+
+
 async def extend_to_user(tx: Tx, hold_id: int, user: UserScope) -> None:
     """Add the user's memories to the new hold on their scope."""
     await tx.execute(SQL.extend_to_user, hold_id=hold_id, user=user.digest, owner=user.owner.id)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import datetime
 
 import msgspec
@@ -10,6 +10,7 @@ import msgspec
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.rows.privacy.personal_texts import Id, Moment
 
 SQL = load("restrictions")
 
@@ -17,10 +18,10 @@ SQL = load("restrictions")
 class RestrictedMemory(msgspec.Struct, frozen=True):
     """A restricted memory, without its text."""
 
-    id: MemoryId
-    agent_id: AgentId
-    project_id: ProjectId | None
-    restricted_at: datetime
+    id: Id
+    agent_id: Id
+    project_id: Id | None
+    restricted_at: Moment
 
 
 async def restrict(tx: Tx, ids: Sequence[MemoryId], now: datetime) -> list[MemoryId]:
@@ -54,8 +55,14 @@ async def last_hidden_first(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
 
 
 async def page(
-    tx: Tx, *, agent: AgentId | None = None, after: MemoryId = b"", limit: int
+    tx: Tx,
+    *,
+    agent: AgentId | None = None,
+    within: Collection[ProjectId | None] | None = None,
+    after: MemoryId = b"",
+    limit: int,
 ) -> list[RestrictedMemory]:
-    """Restricted memories after an id, in id order."""
-    rows = await tx.fetch(SQL.page, agent=agent, after=after, limit=limit)
+    """Restricted memories after an id, in id order; an entry None in `within` means no project."""
+    projects = None if within is None else [each or b"" for each in within]
+    rows = await tx.fetch(SQL.page, agent=agent, within=projects, after=after, limit=limit)
     return [RestrictedMemory(**dict(row)) for row in rows]

@@ -5,12 +5,13 @@ Each change logs the whole request, which the log of deletions encrypts, so a re
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
 
 import msgspec
 
+from storage.model import NodeId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 
@@ -33,6 +34,12 @@ class SubjectRequest:
     decided_at: datetime | None
     erasures: Sequence[str]  # ids
     last_at: datetime  # the latest date to which `due_at` can be extended
+    unreached: Sequence[str] = ()
+    """The steps that a node has missed, each as `STEP/NODE` with the node's id in hex."""
+
+    @property
+    def missing_nodes(self) -> set[str]:
+        return {each.rpartition("/")[2] for each in self.unreached}
 
 
 class WaitingRequest(msgspec.Struct, frozen=True):
@@ -120,6 +127,20 @@ async def decide(
 async def add_erasure(tx: Tx, number: int, erasure_id: str) -> None:
     """Record an erasure that fulfils the request. Idempotent."""
     if await tx.fetchval(SQL.add_erasure, number=number, erasure_id=erasure_id):
+        await _log(tx, number)
+
+
+async def note_step(
+    tx: Tx, number: int, step: str, *, reached: Iterable[NodeId], missed: Iterable[NodeId]
+) -> None:
+    """Record which nodes an export or a restriction has reached; `step` names it and its person."""
+    request = await get(tx, number, lock=True)
+    if request is None:
+        return
+    unreached = {*request.unreached} - {f"{step}/{each.hex()}" for each in reached}
+    unreached |= {f"{step}/{each.hex()}" for each in missed}
+    if unreached != {*request.unreached}:
+        await tx.execute(SQL.set_unreached, number=number, unreached=sorted(unreached))
         await _log(tx, number)
 
 

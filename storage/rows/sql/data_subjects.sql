@@ -5,10 +5,13 @@
 -- who, scope label, source id, sequence, tags and metadata; an earlier text is one that an update
 -- replaced. Logged questions with all words of a text are included, with a NULL node.
 -- lower(upper()) folds case on both sides; lower() alone keeps the final sigma and the dotless i apart.
--- Texts are searched composed and decomposed, since metadata is stored as it was given.
+-- Texts are searched composed and decomposed, since metadata is stored as it was given. A text that is a
+-- phone number has a pattern for its other spellings.
 WITH words AS (
-    SELECT text, query, regexp_split_to_array(lower(upper(text COLLATE unicode_case)), '\s+') AS parts
-    FROM unnest(:texts::text[], :queries::text[]) AS w (text, query)
+    SELECT text, query, phone, regexp_split_to_array(lower(upper(text COLLATE unicode_case)), '\s+') AS parts
+    FROM unnest(:texts::text[], :queries::text[], :phones::text[]) AS w (text, query, phone)
+), phones AS MATERIALIZED (
+    SELECT text, phone FROM words WHERE phone IS NOT NULL
 ), forms AS (
     SELECT DISTINCT w.text, lower(upper(f.form COLLATE unicode_case)) AS folded
     FROM words w, unnest(ARRAY[w.text, normalize(w.text, NFD)]) AS f (form)
@@ -32,6 +35,15 @@ WITH words AS (
     UNION ALL
     SELECT h.memory_id, 'hint: ' || w.text FROM forms w JOIN memory_hints h
         ON strpos(lower(upper(h.hint COLLATE unicode_case)), w.folded) > 0
+    UNION ALL
+    SELECT m.id, 'text: ' || p.text FROM phones p JOIN memories m ON coalesce(m.original, m.content) ~ p.phone
+    UNION ALL
+    SELECT m.id, 'label: ' || p.text FROM phones p JOIN memories m
+        ON concat_ws(';', m.who, m.scope_label, m.source_id, m.sequence, array_to_string(m.tags, ';'), m.metadata::text) ~ p.phone
+    UNION ALL
+    SELECT h.memory_id, 'earlier text: ' || p.text FROM phones p JOIN memory_history h ON h.old_content ~ p.phone
+    UNION ALL
+    SELECT h.memory_id, 'hint: ' || p.text FROM phones p JOIN memory_hints h ON h.hint ~ p.phone
     UNION ALL
     SELECT m.id, 'metadata' FROM memories m
     WHERE CASE WHEN :metadata::jsonb IS NULL THEN false ELSE metadata_matches(m.metadata, :metadata::jsonb) END
@@ -62,6 +74,7 @@ SELECT r.question_id, r.agent_id, r.project_id, NULL, r.created_at,
        array_agg('question: ' || w.text ORDER BY w.text)
 FROM recall_log r JOIN words w
     ON NOT EXISTS (SELECT FROM unnest(w.parts) p WHERE strpos(lower(upper(r.query COLLATE unicode_case)), p) = 0)
+       OR r.query ~ w.phone
 WHERE r.question_id > :after::bytea AND (:agent::bytea IS NULL OR r.agent_id = :agent)
   AND (:project::bytea IS NULL OR r.project_id = :project)
   AND (:within::bytea[] IS NULL OR coalesce(r.project_id, ''::bytea) = ANY (:within))

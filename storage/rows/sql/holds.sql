@@ -25,6 +25,16 @@ SELECT :hold_id, id, :ground, :placed_by, :now, :review_at FROM memories
 WHERE id = ANY (:ids::bytea[]) ORDER BY id FOR KEY SHARE
 RETURNING memory_id;
 
+-- name: place_on_absent
+-- Add memories that are not stored here to a hold.
+INSERT INTO erasure_holds (hold_id, memory_id, ground, placed_by, placed_at, review_at)
+SELECT :hold_id, id, :ground, :placed_by, :now, :review_at FROM unnest(:ids::bytea[]) AS absent (id);
+
+-- name: parts
+-- The holds that were placed at a time, with their memories.
+SELECT hold_id, array_remove(array_agg(memory_id::bytea), NULL) AS ids FROM erasure_holds
+WHERE placed_at = :at GROUP BY hold_id;
+
 -- name: extend_to_user
 -- Add a user's memories to the hold on their scope; a trigger adds those that are stored later.
 INSERT INTO erasure_holds (hold_id, scope_id, memory_id, ground, placed_by, placed_at, review_at)

@@ -2,7 +2,7 @@
 
 -- name: restrict
 -- Restrict memories.
-UPDATE memories SET restricted_at = greatest(:now, deleted_at)
+UPDATE memories SET restricted_at = :now
 WHERE id = ANY (:ids::bytea[]) AND restricted_at IS NULL RETURNING id;
 
 -- name: lift
@@ -23,7 +23,8 @@ SELECT id FROM memories WHERE id = ANY (:ids::bytea[]) AND restricted_at IS NOT 
 SELECT id FROM memories WHERE id = ANY (:ids::bytea[]) AND restricted_at IS NOT NULL ORDER BY deleted_at DESC, id;
 
 -- name: page
--- Restricted memories after an id, of one agent or of all.
+-- Restricted memories after an id, of one agent or of all, and in any project or in those `within`.
 SELECT id, agent_id, project_id, restricted_at FROM memories
 WHERE restricted_at IS NOT NULL AND id > :after AND (:agent::bytea IS NULL OR agent_id = :agent)
+  AND (:within::bytea[] IS NULL OR coalesce(project_id, ''::bytea) = ANY (:within))
 ORDER BY id LIMIT :limit;

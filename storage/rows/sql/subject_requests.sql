@@ -11,7 +11,7 @@ RETURNING number;
 -- Insert or replace a request from the log. If its number is that of another request, it takes the
 -- number that it got before, or else a new one.
 INSERT INTO subject_requests (number, reference, basis, received_at, due_at, identity_checked_at, extension_reason,
-                              decision, refusal_ground, decided_at, erasures)
+                              decision, refusal_ground, decided_at, erasures, unreached)
 OVERRIDING SYSTEM VALUE
 SELECT CASE WHEN NOT EXISTS (SELECT FROM subject_requests WHERE number = :number::bigint
                              AND (reference, received_at) <> (:reference::text, :received_at::timestamptz))
@@ -20,11 +20,13 @@ SELECT CASE WHEN NOT EXISTS (SELECT FROM subject_requests WHERE number = :number
                            WHERE (reference, received_at) = (:reference::text, :received_at::timestamptz)),
                           nextval('subject_requests_number_seq')) END,
        :reference::text, :basis::text, :received_at::timestamptz, :due_at::timestamptz, :identity_checked_at::timestamptz,
-       :extension_reason::text, :decision::text, :refusal_ground::text, :decided_at::timestamptz, :erasures::text[]
+       :extension_reason::text, :decision::text, :refusal_ground::text, :decided_at::timestamptz, :erasures::text[],
+       :unreached::text[]
 ON CONFLICT (number) DO UPDATE SET
     due_at = excluded.due_at, identity_checked_at = excluded.identity_checked_at,
     extension_reason = excluded.extension_reason, decision = excluded.decision,
-    refusal_ground = excluded.refusal_ground, decided_at = excluded.decided_at, erasures = excluded.erasures;
+    refusal_ground = excluded.refusal_ground, decided_at = excluded.decided_at, erasures = excluded.erasures,
+    unreached = excluded.unreached;
 
 -- name: skip_used_numbers
 -- Continue the numbers after the highest one.
@@ -39,7 +41,7 @@ SELECT FROM subject_requests WHERE number = :number FOR UPDATE;
 -- Requests, newest first: the one with `number`, or those below `before`; answered ones only with
 -- `answered`. `last_at` is the latest date to which `due_at` can be extended.
 SELECT number, reference, basis, received_at, due_at, identity_checked_at, extension_reason, decision,
-       refusal_ground, decided_at, erasures,
+       refusal_ground, decided_at, erasures, unreached,
        (received_at AT TIME ZONE 'UTC' + interval '3 months') AT TIME ZONE 'UTC' AS last_at
 FROM subject_requests
 WHERE (:number::bigint IS NULL OR number = :number) AND (:answered OR decided_at IS NULL)
@@ -63,6 +65,10 @@ WHERE number = :number;
 -- Record an erasure that fulfils the request; returns no row if it is recorded already.
 UPDATE subject_requests SET erasures = erasures || :erasure_id::text
 WHERE number = :number AND NOT :erasure_id::text = ANY (erasures) RETURNING true;
+
+-- name: set_unreached
+-- Record which nodes have missed a step.
+UPDATE subject_requests SET unreached = :unreached WHERE number = :number;
 
 -- name: references_of
 -- The references of the requests that these erasures fulfil, oldest request first.

@@ -1,4 +1,4 @@
-"""An officer takes three requests from the register to verified evidence, with a node down.
+"""An officer takes requests from the register to the answer, with a node down.
 
 The officer has only a token and Chromium. The tests look into the nodes' tables for the result.
 """
@@ -6,11 +6,12 @@ The officer has only a token and Chromium. The tests look into the nodes' tables
 from __future__ import annotations
 
 import json
+import zipfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Locator, Page, expect
 
 from node.cli.privacy.subject_list import read_list
 from ops.mesh.evidence import rows_with
@@ -46,6 +47,7 @@ PRIVATE = {
     "analyst": "Marta Quist seems to be looking for another job",
     "auditor": "Call Marta Quist before the audit",
 }
+CARA = "cara@example.org"
 NAMESAKE = "Marta Berg and Jonas Quist run the bakery"
 
 
@@ -128,10 +130,10 @@ def test_a_person_who_is_named_in_shared_findings(mesh: list[Node], tmp_path: Pa
         page.get_by_role("checkbox", name=NAMESAKE).uncheck()
         expect_ticked(page, 4, 5)
         assert faults(page) == []
-        listed = read_list(save(main, "Export", tmp_path))
+        listed = read_list(save(main, "Save the list", tmp_path))
         assert (len(listed.found), [*listed.not_searched]) == (4, [oslo.node_id])
         click(page, "Restrict …")
-        expect(main).to_contain_text("Not restricted: 2 memories of lisbon.")
+        expect(main).to_contain_text("The search did not fully cover oslo, so this misses")
         click(page, "Erase …")
         expect(main).to_contain_text("The search did not fully cover oslo.")
         assert faults(page) == []
@@ -151,13 +153,8 @@ def test_a_person_who_is_named_in_shared_findings(mesh: list[Node], tmp_path: Pa
         page.get_by_role("checkbox", name=NAMESAKE).uncheck()
         oslo.write_raw(settings)
         say(oslo, "reload")
-
-        def is_searched() -> bool:
-            click(page, "Try the other nodes again")
-            expect(page.get_by_role("progressbar")).to_have_count(0)
-            return "Searched." in of_oslo.inner_text()
-
-        wait_until(is_searched, ARRIVAL_S, "the search of Oslo")
+        click(page, "Try the other nodes again")
+        expect(of_oslo).to_contain_text("Searched.")
         expect_ticked(page, 1, 2)
         click(page, "Erase …")
         erase_ticked(page, 1)
@@ -172,6 +169,134 @@ def test_a_person_who_is_named_in_shared_findings(mesh: list[Node], tmp_path: Pa
     assert holders(mesh, ["Marta Quist", "mquist"]) == []
     assert holders(mesh, [NAMESAKE]) == ["berlin", "lisbon", "oslo"]
     assert [node.name for node in mesh if "quist" in node.log.read_text("utf-8").lower()] == []
+
+
+def chat(node: Node, agent: str, *said: str) -> None:
+    messages = [
+        {"role": ("user", "assistant")[at % 2], "content": each} for at, each in enumerate(said)
+    ]
+    turns = {"agent_id": agent, "user_id": CARA, "session": f"with {agent}", "messages": messages}
+    node.api.post("/api/sessions/append", turns)
+
+
+@pytest.fixture
+def cara(mesh: list[Node]) -> None:
+    """She has talked to the agent of each node."""
+    berlin, lisbon, oslo = mesh
+    oslo.start()
+    chat(berlin, "scout", "Is the ferry <b>late</b>?", "By an hour.")
+    chat(lisbon, "analyst", "Call me on 030/12345678", "I will.")
+    chat(oslo, "auditor", "I live at 12 Mill Lane", "Noted.")
+    oslo.stop()
+
+
+def find_cara(page: Page) -> Locator:
+    page.get_by_role("link", name="Find a user by ID").click()
+    page.get_by_role("searchbox").fill(CARA)
+    page.keyboard.press("Enter")
+    return page.get_by_role("article", name=CARA)
+
+
+def read_copy(page: Page, copy: Path) -> str:
+    """The text of the copy's page, as the person's browser shows it."""
+    with zipfile.ZipFile(copy) as archive:
+        archive.extractall(copy.parent / "copy")
+    own = page.context.browser.new_page()
+    own.goto((copy.parent / "copy" / "your-data.html").as_uri())
+    text = own.get_by_role("main").inner_text()
+    own.close()
+    return text
+
+
+def restart(node: Node, officers: Node) -> None:
+    node.start()
+    wait_until(lambda: officers.api.get("/api/status")["mesh"]["linked"] == 2, ARRIVAL_S, "a link")
+
+
+@pytest.mark.usefixtures("cara")
+def test_an_access_request(mesh: list[Node], tmp_path: Path) -> None:
+    berlin, _, oslo = mesh
+    with opened(berlin.api.url, officer_token(berlin), refusals=[503]) as page:
+        register(page, "ticket 4714", "gdpr-15")
+        check_identity(page)
+        card = find_cara(page)
+        partial = read_copy(page, save(card, "Export", tmp_path))
+        expect(card).to_contain_text("The node oslo was not read, because it cannot be reached.")
+        assert "We could not read everything on the server oslo" in partial
+        assert faults(page) == []
+        page.go_back()
+        expect(region(page, "Next step")).to_contain_text("did not cover oslo")
+
+        restart(oslo, berlin)
+        whole = read_copy(page, save(find_cara(page), "Export", tmp_path))
+        said = [
+            "ferry <b>late</b>?",
+            "By an hour.",
+            "030/12345678",
+            "I will.",
+            "Mill Lane",
+            "Noted.",
+        ]
+        assert sorted(said, key=whole.index) == said
+        assert "incomplete" not in whole
+        assert "Our server oslo has 2 texts" in whole
+        assert "The assistant analyst on the server lisbon can read 2 texts" in whole
+        assert "Deleted texts\t30 days" in whole
+        page.go_back()
+
+        page.get_by_role("link", name="Find what is written about the person").click()
+        search(page, "+49 30 1234 5678", "mquist@example.org")
+        expect_ticked(page, 2, 2)
+        page.get_by_role("checkbox", name=SHARED["analyst"]).uncheck()
+        matches = read_copy(page, save(page.get_by_role("main"), "Export", tmp_path))
+        assert ("030/12345678" in matches, "mquist" in matches) == (True, False)
+        page.go_back()
+        expect(region(page, "Next step")).to_contain_text("Then record the answer.")
+        expect(answer(page, "granted")).to_contain_text("The information is enclosed.")
+    assert [node.name for node in mesh if CARA in node.log.read_text("utf-8")] == []
+
+
+@pytest.mark.usefixtures("cara")
+def test_a_restriction_and_a_hold(mesh: list[Node]) -> None:
+    berlin, _, oslo = mesh
+
+    def counts(path: str, field: str) -> list[int]:
+        return [len(node.api.get(path)[field]) for node in mesh]
+
+    with opened(berlin.api.url, officer_token(berlin), refusals=[503]) as page:
+        register(page, "ticket 4715", "gdpr-18")
+        check_identity(page)
+        card = find_cara(page)
+        click(card, "Restrict or hold …")
+        click(card, "Restrict")
+        expect(card).to_contain_text("hides 4 memories more. This also covers lisbon.")
+        expect(card).to_contain_text("The node oslo was not reached")
+        assert faults(page) == []
+        assert berlin.api.get("/api/requests/1")["missing_nodes"] == ["oslo"]
+        restart(oslo, berlin)
+        click(card, "Try the other nodes again")
+        expect(card).to_contain_text("This also covers lisbon and oslo.")
+        assert counts("/api/restrictions", "memories") == [2, 2, 2]
+
+        click(card, "Restrict or hold …")
+        card.get_by_label("Action").select_option("hold")
+        card.get_by_label("Ground").select_option("gdpr-17-3-e")
+        click(card, "Place the hold")
+        expect(card).to_contain_text("Hold 1 protects the user's memories. This also covers")
+        assert counts("/api/holds", "holds") == [1, 1, 1]
+        page.go_back()
+        expect(region(page, "Next step")).to_contain_text("Then record the answer.")
+        expect(answer(page, "granted")).to_contain_text("no longer use it")
+
+        view(page, "Holds")
+        click(page, "Release hold 1")
+        click(page, "Release")
+        expect(page.get_by_role("main")).to_contain_text("Hold 1 is released. This also covers")
+        page.get_by_role("row", name="analyst, scout").get_by_role("button").click()
+        click(page, "Lift")
+        expect(page.get_by_role("main")).to_contain_text("can read 4 memories again")
+        assert counts("/api/holds", "holds") == [0, 0, 0]
+        assert counts("/api/restrictions", "memories") == [0, 0, 2]
 
 
 def test_a_retired_agent(mesh: list[Node], tmp_path: Path) -> None:

@@ -64,6 +64,19 @@ NODE_FIELDS = {
         "memories": [NOWHERE],
         "not_searched": [node],
     },
+    **{
+        (name, "node_id"): lambda node, more=more: {
+            "elsewhere": [{"node_id": node, "memories": [NOWHERE]}],
+            **more,
+        }
+        for name, more in (
+            ("restrict", {}),
+            ("lift_restriction", {}),
+            ("place_hold", {"ground": "law"}),
+            ("copy_matches", {}),
+        )
+    },
+    ("list_restricted", "node_id"): lambda node: {"node_id": node},
     ("revoke_node", "node_id"): lambda node: {"name": "team", "node_id": node},
     ("declare_wiped", "node_id"): lambda node: {"name": "team", "node_id": node},
 }

@@ -183,6 +183,9 @@ find_users            yes   yes     403      403      403   403     yes    401  
 report_user           yes   yes     403      403      403   403     yes    401     401     401
 export_user           yes   yes     403      403      403   403     yes    401     401     401
 export_user_records   yes   yes     403      403      403   403     yes    401     401     401
+collect_user          yes   yes     403      403      403   403     yes    401     401     401
+copy_user             yes   yes     403      403      403   403     yes    401     401     401
+copy_matches          yes   yes     403      403      403   403     yes    401     401     401
 restrict_user         yes   yes     403      403      403   403     403    401     401     401
 unrestrict_user       yes   yes     403      403      403   403     403    401     401     401
 hold_user             yes   yes     403      403      403   403     403    401     401     401

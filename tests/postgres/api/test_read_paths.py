@@ -335,6 +335,9 @@ TELLING_A_SESSION: Final = {
 TELLING_ALL: Final = {
     "POST /api/agents/{name}/move",
     "POST /api/subjects/search",
+    "POST /api/subjects/copy",
+    "POST /api/users/collect",
+    "POST /api/users/copy",
     "POST /api/users/export",
     "POST /api/users/records",
 }

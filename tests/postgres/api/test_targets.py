@@ -144,12 +144,14 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
     "erase_selection": {"dry_run": True},
     "erase_user": {"user_id": "x", "dry_run": True},
     **{name: {"user_id": "x"} for name in ("report_user", "export_user", "export_user_records")},
+    **{name: {"user_id": "x"} for name in ("collect_user", "copy_user")},
 }
 """Fields that an operation needs beside the target; a watch behind an unknown delivery ends."""
 WITHOUT_TARGET: Final = {
     *("list_agents", "list_projects", "list_erasures", "describe"),
     "find_users",  # see `test_officer_requests.py`
     *("search_subject", "report_subject"),  # see `test_data_subjects.py`
+    "copy_matches",  # see `test_officer_reach.py`
     "erase_self",  # see `test_http_erasures.py`
     "retire_agent",  # see `test_retirement.py`
 }

@@ -157,6 +157,7 @@ ELSEWHERE = {
     **dict.fromkeys(("hooks install", "hooks uninstall"), "change a file of the user's"),
     **dict.fromkeys(("hooks off", "hooks on"), "change a folder of the user's"),
     "user export": "prints what `export` prints",
+    "subject copy": "writes a ZIP file: test_officer_reach.py",
     **dict.fromkeys(
         ("hold project", "hold selection", "hold memory", "hold user"),
         "prints what `hold agent` does",

@@ -13,10 +13,8 @@ import trio
 
 from erasure import bundle, driver, legal_holds, notices, requests, selection
 from erasure.requests import ErasureStatus
-from gossip import service
 from gossip.cores.limits import QUESTIONS_AT_ONCE
 from gossip.drivers.deletions.officer_exchange import NotAnswered
-from gossip.wire.hello import ANSWERS_OFFICERS
 from gossip.wire.messages import SubjectAsk
 from node.access.authority import TRUSTED_LOCAL, Credential
 from node.api.operation import Call, Operation
@@ -173,9 +171,6 @@ async def test_a_member_cannot_name_memories_of_others(town: Town) -> None:
     with pytest.raises(NotAnswered, match="does not allow searches"):
         await search(office, port)  # the link is from before the change
     assert len(asked) == 1
-    await service.Refresh(port.mesh).run()
-    await office.linked(port)
-    assert ANSWERS_OFFICERS not in office.mesh.links.live(port.id)[0].hello.features
 
 
 async def office_and_port(town: Town) -> tuple[MeshNode, MeshNode, ProjectId]:

@@ -1,0 +1,50 @@
+"""What the commands that reach other nodes have in common: their report, and a person's copy."""
+
+from __future__ import annotations
+
+import zipfile
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from node.cli.node_api import Method, Node
+from node.cli.output_file import new_file
+from node.cli.progress import shown_progress
+from node.cli.terminal import print_lines
+
+request_option: Final = click.option(
+    "--request",
+    "subject_request",
+    type=click.IntRange(min=1),
+    metavar="NUMBER",
+    help="The registered request that this answers; it then names the nodes that were missed.",
+)
+
+
+def print_outcomes(nodes: Iterable[Mapping[str, Any]], done: str, remedy: str) -> None:
+    """Say on standard error what each other node has `done`, such as "restricted {} memories"."""
+    lines = []
+    for each in nodes:
+        if not each["reached"]:
+            lines.append(
+                f"The node {each['name']} was not reached, because {each['why']}. {remedy}"
+            )
+        elif each["changed"]:
+            lines.append(f"The node {each['name']} has {done.format(each['changed'])}.")
+    print_lines(lines, err=True)
+
+
+def save_copy(node: Node, method: Method[...], output: Path, *, force: bool, **fields: Any) -> None:
+    """Download a ZIP file, and print its comment, which names the nodes that were not read."""
+    with (
+        new_file(output, force=force) as file,
+        node.download(method, **fields) as pieces,
+        shown_progress("bytes") as advance,
+    ):
+        for piece in pieces:
+            advance(file.write(piece))
+    with zipfile.ZipFile(output) as archive:
+        count, *missing = archive.comment.decode(errors="replace").splitlines()
+    print_lines([f"wrote  {output}: {count}", *missing], err=True)

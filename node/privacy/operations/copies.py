@@ -1,0 +1,210 @@
+"""The answer to an access request: a person's data from every node that allows this one.
+
+An answer is a stream, so only its end can say which nodes were read: the last JSON lines do, and
+the comment of a ZIP file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from typing import Annotated, Final
+
+import msgspec
+import trio
+from pydantic import Field
+
+from node.access.tokens import Permission
+from node.api.inputs import Id, Input, NodeName, SequenceNumber
+from node.api.operation import Call, operation
+from node.api.results import encode
+from node.api.route import MAX_IMPORT, NDJSON, ZIP, Reply, Route
+from node.memory.operations.transfer import ExportLine
+from node.privacy import copy_page
+from node.privacy.operations import reach
+from node.privacy.operations.collection import SECTIONS, Collection
+from node.privacy.operations.names import node_names
+from node.privacy.operations.reach import MAX_LISTED, MatchesAt
+from node.privacy.operations.user_lines import UserRecord
+from node.privacy.operations.users import ExportUserInput, exported_owner
+from node.privacy.zip_stream import ZipStream
+from storage.errors import InvalidInput
+from storage.model import id_text
+from storage.rows.mesh import former_members
+from storage.rows.privacy.personal_texts import Whose
+
+STEP: Final = "export"
+REVOKED: Final = "it was revoked from the project; see `mnemesh project wiped`"
+MAX_NODES: Final = 1_000
+
+Stream = AsyncGenerator[bytes, None]
+
+
+@dataclass(slots=True, kw_only=True)
+class CopyUserInput(ExportUserInput):
+    """A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
+
+    `subject_request` is the number of a request in the register, which then has the nodes that
+    were not read as `missing_nodes`.
+    """
+
+    subject_request: SequenceNumber = None
+
+
+@dataclass(slots=True, kw_only=True)
+class CopyMatchesInput(Input):
+    """Matches of a search: the `memories` and logged questions here, and those `elsewhere`.
+
+    `not_searched` are nodes that can have more. `subject_request` is as for `copy_user`.
+    """
+
+    memories: Annotated[list[Id], Field(max_length=MAX_LISTED)] = field(default_factory=list)
+    elsewhere: Annotated[list[MatchesAt], Field(max_length=MAX_NODES)] = field(default_factory=list)
+    not_searched: Annotated[list[NodeName], Field(max_length=MAX_NODES)] = field(
+        default_factory=list
+    )
+    subject_request: SequenceNumber = None
+
+
+@operation(
+    Permission.ERASE,
+    Route("POST", "/api/users/collect", answers=(NDJSON,)),
+    rate="admin",
+    reach="exact",
+    removes_nothing=True,
+)
+async def collect_user(call: Call, given: CopyUserInput) -> Reply[ExportLine | UserRecord]:
+    """Export a user's memories and other records from every node that allows this one.
+
+    If there are other nodes, the last lines say of each whether it was read, or why not.
+    """
+    job = await _of_user(call, given)
+    return Reply(stream=job.noted(job.user_lines()), media_type=NDJSON)
+
+
+@operation(
+    Permission.ERASE,
+    Route("POST", "/api/users/copy", answers=(ZIP,)),
+    rate="admin",
+    reach="exact",
+    removes_nothing=True,
+)
+async def copy_user(call: Call, given: CopyUserInput) -> Reply[bytes]:
+    """A ZIP file for the user, with a printable page and the lines of `collect_user`.
+
+    The file's comment has the number of texts, and then a line for each node that was not read.
+    """
+    job = await _of_user(call, given)
+    return Reply(stream=job.noted(job.archive(job.user_lines)), media_type=ZIP)
+
+
+@operation(
+    Permission.ERASE,
+    Route("POST", "/api/subjects/copy", answers=(ZIP,), max_body=MAX_IMPORT),
+    rate="admin",
+    reach="exact",
+    removes_nothing=True,
+)
+async def copy_matches(call: Call, given: CopyMatchesInput) -> Reply[bytes]:
+    """A ZIP file as from `copy_user`, with reviewed matches of `search_subject`."""
+    if not (given.memories or given.elsewhere):
+        raise InvalidInput("memories or elsewhere is required")
+    await reach.check_request(call, given.subject_request)
+    owner = call.credential.bound
+    listed = {call.services.local.node_id: {*given.memories}}
+    listed |= reach.listed_by_node(call, given.elsewhere)
+    asked = {node_id: Whose(owner=owner, ids=sorted(ids)) for node_id, ids in listed.items()}
+    unasked = dict.fromkeys(map(call.member, given.not_searched), reach.NOT_SEARCHED)
+    job = _Job(call, Collection(call, asked, unasked), Whose(owner=owner), given.subject_request)
+    await job.collection.begin()
+    return Reply(stream=job.noted(job.archive(job.text_lines)), media_type=ZIP)
+
+
+async def _of_user(call: Call, given: CopyUserInput) -> _Job:
+    services = call.services
+    own = services.local.node_id
+    whose = Whose(given.user_id, await exported_owner(call, given))
+    await reach.check_request(call, given.subject_request)
+    homes = reach.homes_of(call, whose.owner)
+    is_own_agent = whose.owner is not None and services.local.keys.has_agent(whose.owner.id)
+    known = services.access.current.projects
+    projects = (
+        [] if is_own_agent else [known[each] for each in reach.projects_of(call, whose.owner)]
+    )
+    former = await services.db.read(former_members.unwiped, projects, own)
+    unasked = {each.node_id: REVOKED for each in former}
+    collection = Collection(call, dict.fromkeys([own, *homes], whose), unasked)
+    await collection.begin()
+    return _Job(call, collection, whose, given.subject_request)
+
+
+class _Job(msgspec.Struct, frozen=True):
+    """One export, whose collection has begun."""
+
+    call: Call
+    collection: Collection
+    whose: Whose
+    request: int | None
+
+    async def noted(self, pieces: Stream) -> Stream:
+        """The stream without empty pieces. The request learns of missing nodes before it ends."""
+        self.call.set_database_caller()  # another task streams the response
+        async with aclosing(pieces):
+            async for piece in pieces:
+                if piece:
+                    yield piece
+        await reach.note_step(self.call, self.request, STEP, self.whose, self.collection.nodes)
+
+    async def user_lines(self) -> Stream:
+        async for lines in self.collection.memory_lines():
+            yield lines
+        async for lines in self.collection.record_lines():
+            yield lines
+        yield self._node_lines()
+
+    async def text_lines(self) -> Stream:
+        async for texts in self.collection.texts():
+            lines = []
+            for entry, text, agent in texts:
+                fields = msgspec.to_builtins(text) | {"agent": agent, "section": entry.section}
+                fields |= {"id": id_text(text.id), "agent_id": id_text(text.agent_id)}
+                lines.append(msgspec.json.encode(fields | {"sequence": entry.sequence}) + b"\n")
+            yield b"".join(lines)
+        yield self._node_lines()
+
+    def _node_lines(self) -> bytes:
+        nodes = (msgspec.json.decode(encode(each)) for each in self.collection.nodes)
+        records = (UserRecord("node", "whether another node was read", each) for each in nodes)
+        return b"".join(encode(each) + b"\n" for each in records)
+
+    async def archive(self, lines: Callable[[], Stream]) -> Stream:
+        archive = ZipStream(self.call.services.local.wall())
+        async for piece in archive.member(copy_page.LINES_NAME, lines()):
+            yield piece
+        async for piece in archive.member(copy_page.PAGE_NAME, self._page()):
+            yield piece
+        missing = [each for each in self.collection.nodes if not each.reached]
+        reasons = [f"The node {each.name} was not read, because {each.why}." for each in missing]
+        yield archive.end("\n".join([f"{self.collection.count} texts", *reasons]))
+
+    async def _page(self) -> Stream:
+        collection = self.collection
+        user_id = self.whose.user_id
+        counts = {section: collection.count_of(section) for section in SECTIONS}
+        now = self.call.services.local.wall()
+        missing_at_first = self._missing()
+        yield copy_page.beginning(user_id, now, counts, missing_at_first).encode()
+        writer = copy_page.TextWriter(user_id)
+        async for texts in collection.texts():
+            yield (await trio.to_thread.run_sync(writer.write, texts)).encode(errors="replace")
+        names = {bytes.fromhex(key): name for key, name in node_names(self.call.services).items()}
+        places = [
+            copy_page.Place(names.get(each.node_id, each.node_id.hex()[:8]), each.descriptions)
+            for each in collection.sources
+        ]
+        missing_since = [each for each in self._missing() if each not in missing_at_first]
+        yield copy_page.ending(places, names, missing_since).encode()
+
+    def _missing(self) -> list[str]:
+        return [each.name for each in self.collection.nodes if not each.reached]

@@ -1,0 +1,161 @@
+"""Takes an officer's step to the other nodes, and says which of them it has reached."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Annotated, Final
+
+import trio
+from msgspec import UNSET, structs
+from pydantic import Field
+
+from erasure.requests import requester_of
+from gossip.drivers.deletions.officer_exchange import NotAnswered
+from node.access.refusals import AccessDenied
+from node.api.inputs import Id, Input, NodeName
+from node.api.operation import Call
+from node.api.results import Omittable, Result
+from node.privacy import asks
+from node.privacy.members import ASKED_AT_ONCE, Officer
+from node.privacy.operations.erasures import find_request
+from node.privacy.operations.names import node_names
+from storage.errors import Conflict, NotFound
+from storage.model import MemoryId, NodeId, ProjectId, Scope
+from storage.rows.privacy import subject_requests
+from storage.rows.privacy.personal_texts import Whose
+
+MAX_LISTED: Final = 10_000
+"""The most matches of one node in a call."""
+NOT_SEARCHED: Final = "the search did not cover it"
+
+
+@dataclass(slots=True, kw_only=True)
+class MatchesAt(Input):
+    """Memories that a search has found at another node."""
+
+    node_id: NodeName
+    memories: Annotated[list[Id], Field(min_length=1, max_length=MAX_LISTED)]
+
+
+class NodeReached(Result):
+    """Whether another node has done its part, or else `why` not.
+
+    `changed` counts the memories that it has restricted or lifted, or its parts of a hold.
+    """
+
+    node_id: str
+    name: str
+    reached: bool
+    why: Omittable[str] = UNSET
+    changed: Omittable[int] = UNSET
+
+
+def officer_of(call: Call) -> Officer:
+    bound = call.credential.bound
+    services = call.services
+    requester = requester_of(services.local, call.credential.actor)
+    return Officer(services.mesh, requester, bound.project_id if bound else None)
+
+
+def projects_of(call: Call, owner: Scope | None) -> set[ProjectId]:
+    """The projects in which an agent or a project can have data; without an owner, all."""
+    access = call.services.access.current
+    if owner is None:
+        return {*access.project_ids}
+    if owner.project_id is not None:
+        return {owner.id} & access.project_ids
+    return {card.project_id for card in access.cards_of(owner.id)}
+
+
+def members_of(call: Call, owner: Scope | None) -> list[NodeId]:
+    """The other nodes of those projects."""
+    members = call.services.mesh.members
+    return sorted({one for project in projects_of(call, owner) for one in members.of(project)})
+
+
+def homes_of(call: Call, owner: Scope | None) -> list[NodeId]:
+    """The other nodes that can have more than copies; none for an agent of this node."""
+    is_own = owner is not None and call.services.local.keys.has_agent(owner.id)
+    return [] if is_own else members_of(call, owner)
+
+
+def listed_by_node(call: Call, elsewhere: Iterable[MatchesAt]) -> dict[NodeId, set[MemoryId]]:
+    """Raises NotFound for a node that is no member."""
+    members = members_of(call, call.credential.bound)
+    listed: dict[NodeId, set[MemoryId]] = {}
+    for each in elsewhere:
+        node_id = call.member(each.node_id)
+        if node_id not in members:
+            raise NotFound(f"node {node_id.hex()} not found")
+        listed.setdefault(node_id, set()).update(each.memories)
+    return listed
+
+
+def in_parts(whose: Whose) -> Iterator[Whose]:
+    """One for each ask, since an ask has room for only so many ids."""
+    if whose.ids is None:
+        yield whose
+        return
+    for start in range(0, len(whose.ids), asks.MAX_IDS):
+        yield structs.replace(whose, ids=whose.ids[start : start + asks.MAX_IDS])
+
+
+def outcome(call: Call, node_id: NodeId, why_not: str | None = None) -> NodeReached:
+    name = node_names(call.services).get(node_id.hex(), node_id.hex()[:8])
+    why = UNSET if why_not is None else why_not.removesuffix("; see `mnemesh members`")
+    return NodeReached(node_id.hex(), name, why_not is None, why)
+
+
+async def change_members(
+    call: Call, asked: Mapping[NodeId, Sequence[asks.Ask]]
+) -> list[NodeReached]:
+    """Have all these members make their changes at once; returns the outcomes by name."""
+    officer = officer_of(call)
+    room = trio.CapacityLimiter(ASKED_AT_ONCE)
+    outcomes = []
+
+    async def change(member: NodeId) -> None:
+        async with room:
+            try:
+                done = [await officer.request(member, ask, asks.Changed) for ask in asked[member]]
+            except NotAnswered as error:
+                outcomes.append(outcome(call, member, str(error)))
+            else:
+                changed = sum(each.count for each in done)
+                outcomes.append(structs.replace(outcome(call, member), changed=changed))
+
+    async with trio.open_nursery() as nursery:
+        for member in asked:
+            nursery.start_soon(change, member)
+    return sorted(outcomes, key=lambda each: each.name)
+
+
+async def check_request(call: Call, number: int | None) -> None:
+    """Raise unless a step may belong to this request of the register."""
+    if number is None:
+        return
+    if call.credential.bound is not None:
+        raise AccessDenied("the request register requires a credential with scope 'all'")
+    if (await call.services.db.read(find_request, number)).decision == "refused":
+        raise Conflict(f"request {number} was refused")
+
+
+async def note_step(
+    call: Call, number: int | None, step: str, whose: Whose, nodes: Sequence[NodeReached]
+) -> None:
+    """Record in the request which nodes a step has missed, until it is repeated and reaches them.
+
+    A person can have several user ids, so a short keyed hash tells their steps apart.
+    """
+    if number is None:
+        return
+    if whose.user_id is not None:
+        step += f" {requester_of(call.services.local, f'user {whose.user_id}').hex()[:4]}"
+    missed = {bytes.fromhex(each.node_id) for each in nodes if not each.reached}
+    is_search = whose.user_id is None
+    asked = members_of(call, None) if is_search else [bytes.fromhex(one.node_id) for one in nodes]
+    reached = {*asked} - missed
+    await call.services.db.transact(
+        subject_requests.note_step, number, step, reached=reached, missed=missed
+    )

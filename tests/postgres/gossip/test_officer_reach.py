@@ -1,0 +1,193 @@
+"""An export, a restriction or a hold reaches the members that allow it, and only their project."""
+
+from __future__ import annotations
+
+import io
+import json
+import zipfile
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from gossip.drivers.deletions.officer_exchange import NotAnswered
+from gossip.wire.hello import FEATURES, TAKES_REQUESTS
+from node.access.authority import TRUSTED_LOCAL
+from node.api.inputs import parse
+from node.api.operation import Call
+from node.api.results import encode
+from node.api.table import OPERATIONS
+from node.privacy import asks
+from node.privacy.members import Officer
+from node.privacy.operations import collection, desk
+from storage.model import Scope, ScopeKind
+from storage.rows.privacy.personal_texts import Whose
+from tests.support.mesh import MeshNode, Town, until
+
+pytestmark = pytest.mark.slow
+
+SHIPS = "ships harbour crane"
+
+
+async def call(node: MeshNode, name: str, **fields: Any) -> Any:
+    """The JSON of an operation's result, or the bytes of its stream."""
+    operation = OPERATIONS[name]
+    made = Call(node.services, node.services.authority, TRUSTED_LOCAL, operation)
+    reply = await made.reply(parse(operation.input_type, fields))
+    if reply.stream is None:
+        return json.loads(encode(reply.body))
+    return b"".join([piece async for piece in reply.stream])
+
+
+async def note(node: MeshNode, agent: str, text: str, **fields: Any) -> str:
+    fields = {"user_id": "cara"} | fields
+    return str((await call(node, "remember", agent_id=agent, content=text, **fields))["id"])
+
+
+def allow(node: MeshNode, officers: MeshNode) -> None:
+    context = node.mesh.replica.erasure
+    context.settings = replace(context.settings, officer_nodes=frozenset([officers.id]))
+
+
+def missed(answer: dict[str, Any]) -> list[str]:
+    return [each["node_id"] for each in answer["nodes"] if not each["reached"]]
+
+
+async def three_nodes(town: Town) -> list[MeshNode]:
+    """The port allows the office. It also has a project with the ferry alone, which does not."""
+    nodes = office, port, ferry = [await town.node(name) for name in ("office", "port", "ferry")]
+    allow(port, office)
+    project = await town.join("p", port, office, ferry)
+    await office.linked(port, ferry)
+    for node, name in zip(nodes, ("clerk", "docker", "sailor"), strict=True):
+        await node.agent(name, SHIPS, project)
+    await port.agent("singer", SHIPS, await town.join("choir", port, ferry))
+    return nodes
+
+
+async def test_an_export_has_each_text_once_and_nothing_of_other_people_or_projects(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(desk, "MAX_ENTRIES", 2)
+    monkeypatch.setattr(collection, "MAX_FETCHED", 2)
+    monkeypatch.setattr(asks, "ANSWER_BYTES", 100)
+    office, port, ferry = await three_nodes(town)
+    await note(office, "clerk", "first")
+    shared = await note(port, "docker", f"second {SHIPS}", visibility="global")
+    edited = await note(port, "docker", "third <script>")
+    await call(port, "modify", id=edited, agent_id="docker", user_id="cara", content="fourth")
+    await call(
+        port, "delete", id=await note(port, "docker", "fifth"), agent_id="docker", user_id="cara"
+    )
+    await note(port, "docker", "of Ben", user_id="ben")
+    await note(port, "singer", "of the choir")
+    await note(ferry, "sailor", "of the ferry")
+    await until(lambda: office.has(bytes.fromhex(shared.replace("-", ""))), "the copy")
+    request = await call(office, "add_request", reference="4711", basis="gdpr-15")
+    whose = {"user_id": "cara", "subject_request": request["request"]}
+
+    with zipfile.ZipFile(
+        io.BytesIO(await call(office, "copy_user", all_agents=True, **whose))
+    ) as file:
+        page, lines = (file.read(f"your-data.{kind}").decode() for kind in ("html", "jsonl"))
+        count, *reasons = file.comment.decode().splitlines()
+    said = ["first", "second", "fourth", "third &lt;script&gt;", "fifth"]
+    assert [page.count(f">{each}") for each in said] == [1] * 5
+    assert sorted(said, key=lambda each: page.index(f">{each}")) == said
+    assert (count, len(reasons)) == ("4 texts", 2)
+    assert "also has projects" in "".join(reasons)
+    assert [
+        each for each in ("of Ben", "of the choir", "of the ferry") if each in page + lines
+    ] == []
+    parsed = [*map(json.loads, lines.splitlines())]
+    assert [each["content"][:6] for each in parsed if "content" in each] == [
+        "first",
+        "second",
+        "fourth",
+    ]
+    own = [
+        json.loads(each)
+        for each in (
+            await call(port, "export_user_records", user_id="cara", project="p")
+        ).splitlines()
+    ]
+    assert len([each for each in parsed if each.get("node_id") == port.id.hex()]) == len(own)
+
+    async def missing() -> int:
+        return len((await call(office, "get_request", id=1)).get("missing_nodes", ()))
+
+    assert await missing() == 2
+    allow(ferry, office)  # the link stays as it is
+    assert b"of the ferry" in await call(office, "collect_user", project="p", **whose)
+    assert await missing() == 0
+
+
+async def test_a_member_refuses_what_is_not_one_persons_or_not_shared(town: Town) -> None:
+    office, port, _ = await three_nodes(town)
+    secret = await note(port, "singer", "of the choir")
+    choir = Scope(ScopeKind.PROJECT, port.services.access.current.find("choir").project_id)
+    officer = Officer(office.mesh, bytes(32), None)
+    by_id = Whose(ids=[bytes.fromhex(secret.replace("-", ""))])
+    now = office.services.local.wall()
+    assert (await officer.request(port.id, asks.ReadTexts(by_id), asks.Texts)).texts == []
+    assert (await officer.request(port.id, asks.Restrict(by_id, now), asks.Changed)).count == 0
+    records = asks.ExportRecords(Whose("cara", choir), 0)
+    assert (await officer.request(port.id, records, asks.Lines)).data == b""
+    for ask in (asks.ListTexts(Whose(), b""), asks.Restrict(Whose("cara", choir), now)):
+        with pytest.raises(NotAnswered):
+            await officer.request(port.id, ask, asks.Changed)
+    assert (await call(port, "list_restricted"))["memories"] == []
+
+
+async def test_a_hold_of_others_memories_is_repeated_and_released_from_here(town: Town) -> None:
+    office, port, ferry = nodes = await three_nodes(town)
+    claim, fee = await note(port, "docker", "a claim"), await note(ferry, "sailor", "a fee")
+    elsewhere = [
+        {"node_id": port.id.hex(), "memories": [claim]},
+        {"node_id": ferry.id.hex(), "memories": [fee]},
+    ]
+    own = await call(port, "place_hold", memories=[claim], ground="other")
+
+    async def holds() -> list[int]:
+        return [len((await call(node, "list_holds"))["holds"]) for node in nodes]
+
+    placed = await call(office, "place_hold", elsewhere=elsewhere, ground="law")
+    assert (missed(placed), await holds()) == ([ferry.id.hex()], [1, 2, 0])
+    allow(ferry, office)
+    again = await call(
+        office, "place_hold", elsewhere=elsewhere, ground="law", repeats=placed["hold"]
+    )
+    assert (missed(again), await holds()) == ([], [1, 2, 1])
+    forgotten = await call(ferry, "forget", id=fee, agent_id="sailor", user_id="cara")
+    assert forgotten["held"] == [fee]
+    assert missed(await call(office, "release_hold", id=placed["hold"])) == []
+    assert await holds() == [0, 1, 0]
+    assert (await call(port, "list_holds"))["holds"][0]["hold"] == own["hold"]
+
+
+async def test_a_restriction_has_one_time_on_all_nodes(town: Town) -> None:
+    office, port, _ = await three_nodes(town)
+    here, there = await note(office, "clerk", "a claim"), await note(port, "docker", "a fee")
+    listed = {"memories": [here], "elsewhere": [{"node_id": port.id.hex(), "memories": [there]}]}
+    assert [each["changed"] for each in (await call(office, "restrict", **listed))["nodes"]] == [1]
+    pages = [
+        await call(office, "list_restricted", node_id=each.id.hex()) for each in (office, port)
+    ]
+    first, second = (memory for page in pages for memory in page["memories"])
+    assert (first["id"], second["id"], second["agent"]) == (here, there, "docker")
+    assert first["restricted_at"] == second["restricted_at"]
+    await call(office, "lift_restriction", **listed)
+    assert (await call(port, "recall", query="a fee", agent_id="docker", user_id="cara"))["results"]
+
+
+async def test_a_member_of_an_earlier_release_is_searched_but_not_reached(town: Town) -> None:
+    office, port = [await town.node(name) for name in ("office", "port")]
+    port.mesh.hellos.features = tuple(each for each in FEATURES if each != TAKES_REQUESTS)
+    allow(port, office)
+    await port.agent("docker", SHIPS, await town.join("p", port, office))
+    await office.linked(port)
+    await note(port, "docker", "Call Cara on 030/12345678")
+    found = await call(office, "search_subject", words=["+49 30 1234 5678"], node_id=port.id.hex())
+    assert len(found["memories"]) == 1
+    (outcome,) = (await call(office, "restrict_user", user_id="cara", project="p"))["nodes"]
+    assert (outcome["reached"], "before 0.9" in outcome["why"]) == (False, True)

@@ -85,6 +85,16 @@ async def extend_plan(ctx: ErasureContext, run: ErasureRun) -> None:
     await ctx.db.transact(_add_items, run, found)
 
 
+async def without_empty_graph(
+    tx: Tx, bounds: Bounds, tiers: Sequence[TableTier]
+) -> Sequence[TableTier]:
+    """Most users have no knowledge graph, and one query tells that for all its tiers."""
+    found = scopes.select_records(tx, GRAPH_PLAN, bounds, 1, {"place": None})
+    async with aclosing(found):
+        has_graph = await anext(found, None) is not None
+    return tiers if has_graph else [tier for tier in tiers if tier.plan is not GRAPH_PLAN]
+
+
 async def plan_rows(
     tx: Tx, bounds: Bounds, leaf_key: bytes, tiers: Sequence[TableTier], size: int
 ) -> None:
@@ -95,11 +105,7 @@ async def plan_rows(
     await erasure_items.forget_held(tx, bounds.erasure_id)  # clears the list of legally held rows
     if bounds.user is not None:
         await user_scopes.use_indexes(tx)
-        # Most users have no knowledge graph; one query tells that for all its tables.
-        found = scopes.select_records(tx, GRAPH_PLAN, bounds, size, {"place": None})
-        async with aclosing(found):
-            if await anext(found, None) is None:
-                tiers = [tier for tier in tiers if tier.plan is not GRAPH_PLAN]
+        tiers = await without_empty_graph(tx, bounds, tiers)
     for tier in tiers:
         query = tier.plan_for(bounds.user)
         async for rows in scopes.select_records(tx, query, bounds, size, tier.constants):

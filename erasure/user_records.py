@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
+from erasure.removal import without_empty_graph
 from erasure.tier_registry import TABLE_TIERS
 from storage.model import ID_BYTES, id_text
 from storage.postgres.pool import Tx
@@ -42,7 +43,7 @@ async def planned(tx: Tx, user: UserScope) -> list[tuple[TableTier, list[str]]]:
     bounds = Bounds.of(user, "export", 1, ids)
     return [
         (tier, [rid for rid, _ in page])
-        for tier in TABLE_TIERS
+        for tier in await without_empty_graph(tx, bounds, TABLE_TIERS)
         async for page in scopes.select_records(
             tx, tier.plan_for(user), bounds, PAGE, tier.constants
         )

@@ -197,6 +197,8 @@ class Node:
     @contextmanager
     def _stream_bytes(self, method: str, path: str, **content: Any) -> Iterator[Iterator[bytes]]:
         started = False
+        # A stream pauses while the node waits for another node, which may take minutes.
+        content.setdefault("timeout", httpx.Timeout(LONG_TIMEOUT_S, connect=CONNECT_S))
         try:
             with self._client.stream(method, path, **content) as response:
                 if response.status_code >= 400:

@@ -3,7 +3,10 @@
 -- name: plan_records
 -- Rows of the table `place` that belong to the erased agent, project or user, or were derived
 -- from selected memories. Without `place`, those of all tables.
-WITH made AS (
+WITH proposals AS (  -- id by id, since `&&` takes quadratic time in a long array
+    SELECT DISTINCT p.id FROM unnest(:selected::bytea[]) AS s (id)
+    JOIN ontology_proposals p ON p.memory_ids @> ARRAY[s.id]
+), made AS (
     SELECT 'entity_attributes' AS place, id::bytea AS id FROM entity_attributes WHERE id = ANY (:selected::bytea[])
     UNION ALL
     SELECT 'memory_hints', memory_id || int4send(number) FROM memory_hints WHERE memory_id = ANY (:selected::bytea[])
@@ -13,12 +16,12 @@ WITH made AS (
     SELECT 'ontology_contradictions', id FROM ontology_contradictions
     WHERE left_id = ANY (:selected::bytea[]) OR right_id = ANY (:selected::bytea[])
     UNION ALL
-    SELECT 'ontology_proposals', id FROM ontology_proposals WHERE memory_ids && (SELECT :selected::bytea[])
+    SELECT 'ontology_proposals', id FROM proposals
     UNION ALL
     SELECT 'entity_dependencies', id FROM entity_dependencies WHERE memory_id = ANY (:selected::bytea[])
     UNION ALL  -- links that were stated again by another source, whose history has the earlier reasons
     SELECT 'entity_dependency_history', uuid_send(unnest(result_ids(result))) FROM ontology_proposals
-    WHERE memory_ids && (SELECT :selected::bytea[])
+    WHERE id = ANY (ARRAY(SELECT id FROM proposals))
     UNION ALL  -- links that are removed by now, whose history others may have added to
     SELECT 'entity_dependencies', decode(unnest(rids), 'hex') FROM erasure_batches
     WHERE erasure_id = :erasure_id AND tier = 'pg.entity_dependencies'

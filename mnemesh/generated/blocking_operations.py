@@ -953,13 +953,16 @@ class BlockingApi:
         memories: Sequence[str] | None = None,
         elsewhere: Sequence[types.MatchesAt] | None = None,
         not_searched: Sequence[str] | None = None,
+        words: Sequence[str] | None = None,
         subject_request: int | None = None,
     ) -> bytes:
         """A ZIP file as from `copy_user`, with reviewed matches of `search_subject`.
 
         Matches of a search: the `memories` and logged questions here, and those `elsewhere`.
 
-        `not_searched` are nodes that can have more. `subject_request` is as for `copy_user`.
+        A review shows only the present texts, so the copy has a tag, a field of metadata or an
+        earlier text only if that contains one of the searched `words`. `not_searched` are nodes
+        that can have more. `subject_request` is as for `copy_user`.
 
         HTTP: `POST /api/subjects/copy`. Access: erase.
         """
@@ -970,6 +973,7 @@ class BlockingApi:
                 "memories": memories,
                 "elsewhere": elsewhere,
                 "not_searched": not_searched,
+                "words": words,
                 "subject_request": subject_request,
             },
             is_read=False,
@@ -3867,12 +3871,13 @@ class BlockingApi:
         *,
         agent_id: str | None = None,
         project: str | None = None,
+        all_agents: bool | None = None,
         subject_request: int | None = None,
     ) -> types.UserRestriction:
         """Hide a user's memories from all agents and peers, and refuse new ones, until it is
         lifted.
 
-        A user of one agent, or of all agents in a `project`.
+        A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
 
         `subject_request` is the number of a request in the register, which then has the nodes that
         were not reached as `missing_nodes`.
@@ -3886,6 +3891,7 @@ class BlockingApi:
                 "user_id": user_id,
                 "agent_id": agent_id,
                 "project": project,
+                "all_agents": all_agents,
                 "subject_request": subject_request,
             },
             is_read=False,
@@ -4351,18 +4357,28 @@ class BlockingApi:
         )
 
     def unrestrict_user(
-        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+        self,
+        user_id: str,
+        *,
+        agent_id: str | None = None,
+        project: str | None = None,
+        all_agents: bool | None = None,
     ) -> types.UserRestriction:
         """Lift the restriction of a user and of all their memories, on the same nodes.
 
-        A user of one agent, or of all agents in a `project`.
+        A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
 
         HTTP: `POST /api/users/unrestrict`. Access: erase.
         """
         return self._invoke(
             "unrestrict_user",
             mnemesh.types.UserRestriction,
-            {"user_id": user_id, "agent_id": agent_id, "project": project},
+            {
+                "user_id": user_id,
+                "agent_id": agent_id,
+                "project": project,
+                "all_agents": all_agents,
+            },
             is_read=False,
         )
 

@@ -2274,7 +2274,8 @@ class NodeKey(Record, frozen=True, kw_only=True):
 class NodeReached(Record, frozen=True, kw_only=True):
     """Whether another node has done its part, or else `why` not.
 
-    `changed` counts the memories that it has restricted or lifted, or its parts of a hold.
+    `changed` counts the memories that it has restricted or lifted, or its parts of a hold. A node
+    that was not reached has that count only if it has acted in the projects that both nodes share.
     """
 
     node_id: str
@@ -3432,13 +3433,13 @@ class UserProfile(Record, frozen=True, kw_only=True):
 class UserRecord(Record, frozen=True, kw_only=True):
     """A line of a user's export that is no live memory: a row of the tier `record`.
 
-    An export of several nodes also has the record `node` for each, which says whether it was read.
+    In an export of several nodes, `fields` has the node's id as `stored_on`, and the record `node`
+    names a node that was not read.
     """
 
     record: str
     what: str
     fields: dict[str, Any]
-    node_id: str | None = None
 
 
 class UserReport(Record, frozen=True, kw_only=True):

@@ -111,10 +111,14 @@ class Failed(Answer, frozen=True):
 
 
 class Description(Answer, frozen=True):
-    """`servers` are the hosts of the models to which the node sends texts."""
+    """`servers` are the hosts of the models to which the node sends texts.
+
+    `is_partial`: the ask was for all agents, and the node has users out of the officer's sight.
+    """
 
     holdings: SubjectHoldings
     servers: list[str]
+    is_partial: bool = False
 
 
 class Entries(Answer, frozen=True):
@@ -140,6 +144,10 @@ class Restrictions(Answer, frozen=True):
 
 
 class Changed(Answer, frozen=True):
-    """The number of memories that were restricted or lifted, or of holds."""
+    """The number of memories that were restricted or lifted, or of holds.
+
+    `is_partial` is as in a `Description`.
+    """
 
     count: Count
+    is_partial: bool = False

@@ -100,7 +100,7 @@ class TextWriter:
     def __init__(self, user_id: str | None) -> None:
         self._user_id = user_id
         self._section: Section | None = None
-        self._conversation: str | None = None
+        self._conversation: bytes | None = None
 
     def write(self, texts: Iterable[tuple[Entry, Text, str]]) -> str:
         """`texts` come with the names of their agents."""
@@ -115,18 +115,22 @@ class TextWriter:
             self._section = entry.section
             heading, about = HEADINGS[entry.section]
             html += f'<h2 id="{entry.section}">{heading}</h2><p>{about}</p>\n'
-        if entry.section == "conversations" and entry.sequence != self._conversation:
-            self._conversation = entry.sequence
+        if entry.section == "conversations" and entry.series != self._conversation:
+            self._conversation = entry.series
             html += f"<h3>Conversation of {_day(entry.created_at)}</h3>\n"
         return html
 
     def _entry(self, entry: Entry, text: Text, agent: str) -> str:
         at = text.created_at.astimezone(UTC)
         about = f"<b>{self._author(entry, text, agent)}</b>, {_day(at)}, {at:%H:%M}"
-        remarks = "".join(f'<p class="remark">{each}</p>' for each in _remarks(entry, text))
+        # A program sets the labels of turns and items, but a match may be in one of them.
+        is_note = entry.section == "notes" and text.item_key is None
+        said = _remarks(text, shows_labels=is_note or self._user_id is None)
+        remarks = "".join(f'<p class="remark">{each}</p>' for each in said)
+        shown = text.text if text.item_key is None else "\n".join(_fields(text.text))
         return (
             f'<div class="entry"><p class="about">{about}</p>'
-            f'<p class="text" dir="auto">{escape(text.text)}</p>{remarks}</div>\n'
+            f'<p class="text" dir="auto">{escape(shown)}</p>{remarks}</div>\n'
         )
 
     def _author(self, entry: Entry, text: Text, agent: str) -> str:
@@ -137,6 +141,8 @@ class TextWriter:
             return "Summary of a conversation"
         if entry.section == "facts":
             return self._subject(text)
+        if text.item_key is not None:
+            return f"Record “{_own(text.item_key)}” of {assistant}"
         if entry.section == "notes":
             return f"Note by {assistant}" + (f", from {_own(text.who)}" if text.who else "")
         if self._user_id is not None and text.who in ("user", self._user_id):
@@ -160,7 +166,7 @@ class TextWriter:
         return f"About {'you' if is_user else _own(fact.entity)}{key}"
 
 
-def _remarks(entry: Entry, text: Text) -> Iterator[str]:
+def _remarks(text: Text, *, shows_labels: bool) -> Iterator[str]:
     if text.holds_from:
         yield f"Applies from {escape(text.holds_from)}."
     if text.holds_until:
@@ -169,26 +175,25 @@ def _remarks(entry: Entry, text: Text) -> Iterator[str]:
         yield STATES[text.state]
     elif text.expires_at is not None:
         yield f"It will be deleted after {_day(text.expires_at)}."
-    if entry.section == "notes":
-        if text.tags:
-            yield f"Labels: {', '.join(map(_own, text.tags))}"
-        if text.metadata not in (None, "{}"):
-            yield f"Details: {_own(_details(text.metadata or ''))}"
+    if shows_labels and text.tags:
+        yield f"Labels: {', '.join(map(_own, text.tags))}"
+    if shows_labels and text.metadata not in (None, "{}"):
+        yield f"Details: {_own('; '.join(_fields(text.metadata or '')))}"
     for earlier in text.earlier:
         yield f'Earlier version: <span class="text" dir="auto">{escape(earlier)}</span>'
 
 
-def _details(metadata: str) -> str:
-    """Metadata without the escapes of JSON; a member may have sent anything."""
+def _fields(json_object: str) -> list[str]:
+    """Each field without the escapes of JSON; a member may have sent anything."""
     try:
-        fields = dict(json.loads(metadata))
+        fields = dict(json.loads(json_object))
     except (ValueError, TypeError, RecursionError):
-        return metadata
+        return [json_object]
     shown = {
         key: value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
         for key, value in fields.items()
     }
-    return "; ".join(f"{key}: {value}" for key, value in shown.items())
+    return [f"{key}: {value}" for key, value in shown.items()]
 
 
 def ending(places: Sequence[Place], names: Mapping[bytes, str], missing: Sequence[str]) -> str:

@@ -144,7 +144,7 @@ def hold_selection(node: Node, file: Path, as_json: bool, **given: Any) -> None:
     review_date=REVIEW_DATE,
 )
 def hold_memory(answer: Answer) -> None:
-    """Hold individual memories.
+    """Hold individual memories that this node stores.
 
     \b
     Example:

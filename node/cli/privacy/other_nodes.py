@@ -27,7 +27,11 @@ def print_outcomes(nodes: Iterable[Mapping[str, Any]], done: str, remedy: str) -
     """Say on standard error what each other node has `done`, such as "restricted {} memories"."""
     lines = []
     for each in nodes:
-        if not each["reached"]:
+        if not each["reached"] and "changed" in each:
+            lines.append(
+                f"The node {each['name']} has {done.format(each['changed'])}, but {each['why']}."
+            )
+        elif not each["reached"]:
             lines.append(
                 f"The node {each['name']} was not reached, because {each['why']}. {remedy}"
             )

@@ -205,6 +205,7 @@ def _print_request(answer: Answer) -> None:
             *((name, (time or "no")[:10]) for name, time in days.items()),
             *([("extended for", answer["extension_reason"])] if answer["extension_reason"] else []),
             *([("answer", decision)] if decision else []),
+            *(("node not reached", each) for each in answer.get("missing_nodes", ())),
             *(("erasure", _erasure(each)) for each in answer["erasures"]),
         ]
     )

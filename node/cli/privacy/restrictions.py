@@ -105,7 +105,8 @@ def _outcomes(answers: list[Answer]) -> list[dict[str, Any]]:
         known = outcomes.get(outcome["node_id"], {"reached": True, "changed": 0})
         if known["reached"]:
             changed = known["changed"] + outcome.get("changed", 0)
-            outcomes[outcome["node_id"]] = outcome | {"changed": changed}
+            counted = {"changed": changed} if outcome["reached"] else {}
+            outcomes[outcome["node_id"]] = outcome | counted
     return [*outcomes.values()]
 
 

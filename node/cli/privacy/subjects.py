@@ -66,7 +66,7 @@ def subject() -> None:
 @click.option(
     "--whole",
     is_flag=True,
-    help="Include full texts instead of excerpts, as a copy for the person.",
+    help="Include full texts instead of excerpts.",
 )
 @click.option(
     "--add",
@@ -154,7 +154,7 @@ def subject_report(node: Node, as_json: bool, **conditions: Any) -> None:
 def subject_copy(node: Node, file: Path, output: Path, force: bool, **request: Any) -> None:
     """Write the matches in FILE as a copy for the person: a printable page, and JSON lines.
 
-    FILE is the reviewed output of `mnemesh subject search -o FILE`.
+    FILE is the reviewed output of `mnemesh subject search --whole -o FILE`.
 
     \b
     Example:
@@ -162,7 +162,8 @@ def subject_copy(node: Node, file: Path, output: Path, force: bool, **request: A
     """
     listed = list_at(node, file)
     (part,) = listed.parts(len(listed.found))
-    fields = fields_of(*part) | {"not_searched": [*listed.not_searched]} | request
+    words = [one for name in ("words", "who", "entity") for one in listed.conditions.get(name, ())]
+    fields = fields_of(*part) | {"not_searched": [*listed.not_searched], "words": words} | request
     save_copy(node, Api.copy_matches, output, force=force, **fields)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import click
 
@@ -18,6 +18,10 @@ from node.cli.privacy.other_nodes import print_outcomes, request_option, save_co
 from node.cli.privacy.user_options import AGENT_OF_USER, PROJECT_OF_USER, USER_ID, user_options
 from node.cli.progress import shown_progress
 from node.cli.terminal import age, json_text, next_page, print_json, print_lines, safe, table
+
+all_agents_option: Final = click.option(
+    "--all-agents", is_flag=True, help="Every agent, on all nodes."
+)
 
 
 @click.group(cls=CommandGroup)
@@ -109,9 +113,7 @@ def report(found: Answer) -> None:
 
 @user.command()
 @user_options
-@click.option(
-    "--all-agents", is_flag=True, help="Every agent with data for the user, on all nodes."
-)
+@all_agents_option
 @click.option(
     "-o",
     "--output",
@@ -134,10 +136,10 @@ def export(node: Node, output: Path | None, force: bool, all_agents: bool, **who
 
     \b
     Examples:
-      mnemesh user export ann@example.org --project shop -o ann.zip
+      mnemesh user export ann@example.org --all-agents -o ann.zip
       mnemesh user export ann@example.org --agent support -o ann.jsonl
     """
-    whose["all_agents"] = all_agents or None
+    _choose_agents(node, whose, all_agents)
     if output is None:
         counts = _collect(node, whose, lambda line: click.echo(json_text(line)))
     elif output.suffix.lower() == ".zip":
@@ -151,6 +153,17 @@ def export(node: Node, output: Path | None, force: bool, all_agents: bool, **who
         click.echo(NO_USER_DATA, err=True)
 
 
+def _choose_agents(node: Node, whose: dict[str, Any], all_agents: bool) -> None:
+    """Set the field `all_agents`, or else say which agents are left out of a request's answer."""
+    whose["all_agents"] = all_agents or None
+    if all_agents or whose["subject_request"] is None:
+        return
+    user = {name: whose[name] for name in ("user_id", "agent_id", "project")}
+    if others := node.call_long(Api.report_user, **user)["other_agents"]:
+        left_out = f"Other agents with data for this user: {', '.join(others)}. Use --all-agents."
+        print_lines([left_out], err=True)
+
+
 def _collect(node: Node, whose: dict[str, Any], write: Callable[[str], object]) -> tuple[int, int]:
     """Write the lines, and name the nodes that were not read. Counts memories and other records."""
     memories = 0
@@ -161,42 +174,41 @@ def _collect(node: Node, whose: dict[str, Any], write: Callable[[str], object]) 
             write(line)
             advance(1)
             if line.startswith('{"record":"node"'):
-                outcome = json.loads(line)["fields"]
-                missing += [] if outcome["reached"] else [outcome]
+                missing.append(json.loads(line)["what"])
             elif line.startswith('{"record":'):
                 records += 1
             else:
                 memories += 1
-    reasons = [f"The node {each['name']} was not read, because {each['why']}." for each in missing]
-    print_lines(reasons, err=True)
+    print_lines(missing, err=True)
     return memories, records
 
 
 @user.command()
 @user_options
+@all_agents_option
 @click.option("--lift", is_flag=True, help="Lift the restriction.")
 @request_option
 @json_option
 @with_node
-def restrict(
-    node: Node, lift: bool, subject_request: int | None, as_json: bool, **whose: Any
-) -> None:
+def restrict(node: Node, all_agents: bool, lift: bool, as_json: bool, **whose: Any) -> None:
     """Keep the memories of the user ID, but stop their use (GDPR article 18).
 
     No agent can read or delete them, peers delete their copies, and new ones are refused. With
-    --project, every node that allows this one does the same.
+    --project or --all-agents, every node that allows this one does the same.
 
     \b
     Examples:
-      mnemesh user restrict ann@example.org --agent support
+      mnemesh user restrict ann@example.org --all-agents
       mnemesh user restrict ann@example.org --agent support --lift
     """
-    if lift and subject_request is not None:
+    if lift and whose["subject_request"] is not None:
         raise click.UsageError("--lift cannot be combined with --request")
+    _choose_agents(node, whose, all_agents)
     if lift:
+        del whose["subject_request"]
         done = node.call_long(Api.unrestrict_user, **whose)
     else:
-        done = node.call_long(Api.restrict_user, subject_request=subject_request, **whose)
+        done = node.call_long(Api.restrict_user, **whose)
     if as_json:
         print_json(done)
         return

@@ -21,7 +21,7 @@ from node.api.operation import Call
 from node.privacy import asks
 from node.privacy.members import UNREADABLE
 from node.privacy.operations.desk import OfficersDesk
-from node.privacy.operations.reach import NodeReached, in_parts, officer_of, outcome
+from node.privacy.operations.reach import PARTLY_SEEN, NodeReached, in_parts, officer_of, outcome
 from storage.model import NodeId
 from storage.rows.privacy.personal_texts import Entry, Section, Text, Whose
 
@@ -32,7 +32,6 @@ MAX_FETCHED: Final = 1_000
 """The most texts in one ask."""
 MAX_ENTRIES: Final = 2_000_000
 """Of one node, which could otherwise go on listing for ever."""
-PARTLY_READ: Final = "it also has projects that this node is not a member of"
 
 
 @dataclass(eq=False)
@@ -123,7 +122,7 @@ class Collection:
         for whose in in_parts(source.whose):
             if description := await self._ask(source, asks.Describe(whose), asks.Description):
                 source.descriptions.append(description)
-                source.why_not = PARTLY_READ if description.holdings.other_projects else None
+                source.why_not = PARTLY_SEEN if description.is_partial else None
             after = b""
             while page := await self._ask(source, asks.ListTexts(whose, after), asks.Entries):
                 entries += page.entries
@@ -178,19 +177,19 @@ def _in_order(listed: Mapping[Source, list[Entry]]) -> list[tuple[Entry, Source]
     A copy stands in for its original only if no node has listed that.
     """
     chosen: dict[bytes, tuple[Entry, Source]] = {}
-    starts: dict[tuple[Section, str | None], datetime] = {}
+    starts: dict[tuple[Section, bytes | None], datetime] = {}
     for source, entries in listed.items():
         for entry in entries:
             known = chosen.get(entry.id)
             if known is None or (entry.is_original and not known[0].is_original):
                 chosen[entry.id] = entry, source
-            series = entry.section, entry.sequence
+            series = entry.section, entry.series
             starts[series] = min(starts.get(series, entry.created_at), entry.created_at)
 
-    def place(pair: tuple[Entry, Source]) -> tuple[int, datetime, str, datetime, int]:
+    def place(pair: tuple[Entry, Source]) -> tuple[int, datetime, bytes, datetime, int]:
         entry = pair[0]
-        start = starts[entry.section, entry.sequence] if entry.sequence else entry.created_at
+        start = starts[entry.section, entry.series] if entry.series else entry.created_at
         section = SECTIONS.index(entry.section)
-        return section, start, entry.sequence or "", entry.created_at, entry.position
+        return section, start, entry.series or b"", entry.created_at, entry.position
 
     return sorted(chosen.values(), key=place)

@@ -16,27 +16,29 @@ import trio
 from pydantic import Field
 
 from node.access.tokens import Permission
-from node.api.inputs import Id, Input, NodeName, SequenceNumber
+from node.api.inputs import Id, Input, NodeName, SequenceNumber, StorableText
 from node.api.operation import Call, operation
 from node.api.results import encode
 from node.api.route import MAX_IMPORT, NDJSON, ZIP, Reply, Route
 from node.memory.operations.transfer import ExportLine
 from node.privacy import copy_page
+from node.privacy.mentions import Mentions
 from node.privacy.operations import reach
 from node.privacy.operations.collection import SECTIONS, Collection
 from node.privacy.operations.names import node_names
-from node.privacy.operations.reach import MAX_LISTED, MatchesAt
+from node.privacy.operations.reach import MAX_LISTED, MatchesAt, NodeReached
 from node.privacy.operations.user_lines import UserRecord
-from node.privacy.operations.users import ExportUserInput, exported_owner
+from node.privacy.operations.users import ExportUserInput, owner_of
 from node.privacy.zip_stream import ZipStream
 from storage.errors import InvalidInput
 from storage.model import id_text
 from storage.rows.mesh import former_members
-from storage.rows.privacy.personal_texts import Whose
+from storage.rows.privacy.personal_texts import Entry, Text, Whose
 
 STEP: Final = "export"
 REVOKED: Final = "it was revoked from the project; see `mnemesh project wiped`"
 MAX_NODES: Final = 1_000
+MAX_WORDS: Final = 1_000
 
 Stream = AsyncGenerator[bytes, None]
 
@@ -56,7 +58,9 @@ class CopyUserInput(ExportUserInput):
 class CopyMatchesInput(Input):
     """Matches of a search: the `memories` and logged questions here, and those `elsewhere`.
 
-    `not_searched` are nodes that can have more. `subject_request` is as for `copy_user`.
+    A review shows only the present texts, so the copy has a tag, a field of metadata or an earlier
+    text only if that contains one of the searched `words`. `not_searched` are nodes that can have
+    more. `subject_request` is as for `copy_user`.
     """
 
     memories: Annotated[list[Id], Field(max_length=MAX_LISTED)] = field(default_factory=list)
@@ -64,6 +68,7 @@ class CopyMatchesInput(Input):
     not_searched: Annotated[list[NodeName], Field(max_length=MAX_NODES)] = field(
         default_factory=list
     )
+    words: Annotated[list[StorableText], Field(max_length=MAX_WORDS)] = field(default_factory=list)
     subject_request: SequenceNumber = None
 
 
@@ -77,7 +82,7 @@ class CopyMatchesInput(Input):
 async def collect_user(call: Call, given: CopyUserInput) -> Reply[ExportLine | UserRecord]:
     """Export a user's memories and other records from every node that allows this one.
 
-    If there are other nodes, the last lines say of each whether it was read, or why not.
+    The last lines name the nodes that were not read, if there are any, and say why.
     """
     job = await _of_user(call, given)
     return Reply(stream=job.noted(job.user_lines()), media_type=NDJSON)
@@ -116,15 +121,16 @@ async def copy_matches(call: Call, given: CopyMatchesInput) -> Reply[bytes]:
     listed |= reach.listed_by_node(call, given.elsewhere)
     asked = {node_id: Whose(owner=owner, ids=sorted(ids)) for node_id, ids in listed.items()}
     unasked = dict.fromkeys(map(call.member, given.not_searched), reach.NOT_SEARCHED)
-    job = _Job(call, Collection(call, asked, unasked), Whose(owner=owner), given.subject_request)
-    await job.collection.begin()
+    collection = Collection(call, asked, unasked)
+    await collection.begin()
+    job = _Job(call, collection, Whose(owner=owner), given.subject_request, Mentions(given.words))
     return Reply(stream=job.noted(job.archive(job.text_lines)), media_type=ZIP)
 
 
 async def _of_user(call: Call, given: CopyUserInput) -> _Job:
     services = call.services
     own = services.local.node_id
-    whose = Whose(given.user_id, await exported_owner(call, given))
+    whose = Whose(given.user_id, await owner_of(call, given))
     await reach.check_request(call, given.subject_request)
     homes = reach.homes_of(call, whose.owner)
     is_own_agent = whose.owner is not None and services.local.keys.has_agent(whose.owner.id)
@@ -146,6 +152,7 @@ class _Job(msgspec.Struct, frozen=True):
     collection: Collection
     whose: Whose
     request: int | None
+    mentions: Mentions | None = None  # for the matches of a search
 
     async def noted(self, pieces: Stream) -> Stream:
         """The stream without empty pieces. The request learns of missing nodes before it ends."""
@@ -164,19 +171,28 @@ class _Job(msgspec.Struct, frozen=True):
         yield self._node_lines()
 
     async def text_lines(self) -> Stream:
-        async for texts in self.collection.texts():
+        async for texts in self._texts():
             lines = []
             for entry, text, agent in texts:
                 fields = msgspec.to_builtins(text) | {"agent": agent, "section": entry.section}
                 fields |= {"id": id_text(text.id), "agent_id": id_text(text.agent_id)}
-                lines.append(msgspec.json.encode(fields | {"sequence": entry.sequence}) + b"\n")
+                lines.append(msgspec.json.encode(fields) + b"\n")
             yield b"".join(lines)
         yield self._node_lines()
 
+    async def _texts(self) -> AsyncGenerator[list[tuple[Entry, Text, str]], None]:
+        async for texts in self.collection.texts():
+            if self.mentions is None:
+                yield texts
+            else:
+                yield [(entry, self.mentions.only(text), agent) for entry, text, agent in texts]
+
     def _node_lines(self) -> bytes:
-        nodes = (msgspec.json.decode(encode(each)) for each in self.collection.nodes)
-        records = (UserRecord("node", "whether another node was read", each) for each in nodes)
-        return b"".join(encode(each) + b"\n" for each in records)
+        lines = b""
+        for node in self._missing():
+            record = UserRecord("node", _not_read(node), msgspec.json.decode(encode(node)))
+            lines += encode(record) + b"\n"
+        return lines
 
     async def archive(self, lines: Callable[[], Stream]) -> Stream:
         archive = ZipStream(self.call.services.local.wall())
@@ -184,8 +200,7 @@ class _Job(msgspec.Struct, frozen=True):
             yield piece
         async for piece in archive.member(copy_page.PAGE_NAME, self._page()):
             yield piece
-        missing = [each for each in self.collection.nodes if not each.reached]
-        reasons = [f"The node {each.name} was not read, because {each.why}." for each in missing]
+        reasons = map(_not_read, self._missing())
         yield archive.end("\n".join([f"{self.collection.count} texts", *reasons]))
 
     async def _page(self) -> Stream:
@@ -193,18 +208,23 @@ class _Job(msgspec.Struct, frozen=True):
         user_id = self.whose.user_id
         counts = {section: collection.count_of(section) for section in SECTIONS}
         now = self.call.services.local.wall()
-        missing_at_first = self._missing()
+        missing_at_first = [each.name for each in self._missing()]
         yield copy_page.beginning(user_id, now, counts, missing_at_first).encode()
         writer = copy_page.TextWriter(user_id)
-        async for texts in collection.texts():
+        async for texts in self._texts():
             yield (await trio.to_thread.run_sync(writer.write, texts)).encode(errors="replace")
         names = {bytes.fromhex(key): name for key, name in node_names(self.call.services).items()}
         places = [
             copy_page.Place(names.get(each.node_id, each.node_id.hex()[:8]), each.descriptions)
             for each in collection.sources
         ]
-        missing_since = [each for each in self._missing() if each not in missing_at_first]
+        missing_since = [each.name for each in self._missing() if each.name not in missing_at_first]
         yield copy_page.ending(places, names, missing_since).encode()
 
-    def _missing(self) -> list[str]:
-        return [each.name for each in self.collection.nodes if not each.reached]
+    def _missing(self) -> list[NodeReached]:
+        return [each for each in self.collection.nodes if not each.reached]
+
+
+def _not_read(node: NodeReached) -> str:
+    extent = "only partly read" if node.why == reach.PARTLY_SEEN else "not read"
+    return f"The node {node.name} was {extent}, because {node.why}."

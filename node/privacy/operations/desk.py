@@ -10,9 +10,11 @@ from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
+import trio
 
-from erasure import legal_holds
+from erasure import legal_holds, users
 from erasure.requests import requester_of
+from erasure.user_holdings import read_holdings
 from node.memory.forget import MAX_IDS
 from node.privacy import asks, restriction
 from node.privacy.finder import SubjectHoldings
@@ -22,14 +24,14 @@ from node.privacy.periods import reported_periods
 from node.privacy.viewers import find_viewers
 from node.services import Services
 from storage.errors import Conflict, InvalidInput, NotFound, ScopeErased
-from storage.model import OWNERS, AgentId, NodeId, ProjectId, Scope, id_text
+from storage.model import OWNERS, AgentId, NodeId, ProjectId, Scope, ScopeKind, id_text
 from storage.rows.deletion import holdings
 from storage.rows.privacy import holds, personal_texts, restrictions
 from storage.rows.privacy.personal_texts import Whose, Within
-from storage.user_scope import UserScope
+from storage.user_scope import UserScope, user_digest
 
 MAX_ENTRIES: Final = 10_000
-"""In one answer. Each has a conversation's key of up to 256 characters."""
+"""In one answer."""
 
 
 class OfficersDesk:
@@ -71,7 +73,8 @@ class OfficersDesk:
             case asks.ExportRecords(whose, start):
                 return await self._plans.lines(actor, whose, within, start)
             case asks.Restrict() | asks.Lift():
-                return asks.Changed(await self._restrict_or_lift(ask, actor, within))
+                changed = await self._restrict_or_lift(ask, actor, within)
+                return asks.Changed(changed, await self._is_partial(ask.whose, within))
             case asks.ListRestricted(after, limit):
                 read = services.db.read
                 rows = await read(restrictions.page, within=within, after=after, limit=limit)
@@ -92,8 +95,6 @@ class OfficersDesk:
         await services.store_waiting()
         ids = await services.db.read(personal_texts.memory_ids, whose, within)
         found = await services.db.read(holdings.inventory, None, ids, now, services.local.node_id)
-        may_hide = within is not None and whose.owner is None and whose.ids is None
-        hidden = services.access.current.project_ids - {*(within or ())} if may_hide else ()
         held = SubjectHoldings(
             at=now,
             reasons={},
@@ -101,11 +102,19 @@ class OfficersDesk:
             readers=find_viewers(services.agents, found.groups),
             retention=reported_periods(services.index, config, found, sees_whole_node=False),
             names=self._names(each.agent_id for each in found.groups),
-            other_projects=len(hidden),
         )
         is_remote = config.embedding.provider == "remote"
         urls = (config.language_model.base_url, config.embedding.base_url if is_remote else None)
-        return asks.Description(held, sorted({urlsplit(url).hostname or "" for url in urls if url}))
+        servers = sorted({urlsplit(url).hostname or "" for url in urls if url})
+        return asks.Description(held, servers, await self._is_partial(whose, within))
+
+    async def _is_partial(self, whose: Whose, within: Within) -> bool:
+        """The answer is the same for every user, so it does not tell who is out of sight."""
+        if within is None or whose.user_id is None or whose.owner is not None:
+            return False
+        digest = user_digest(whose.user_id)
+        found = await self._services.db.read(read_holdings, digest, (), projects=within)
+        return found.has_unseen_users
 
     async def _list_texts(self, whose: Whose, within: Within, after: bytes) -> asks.Entries:
         own = self._services.local.node_id
@@ -118,21 +127,50 @@ class OfficersDesk:
         self, ask: asks.Restrict | asks.Lift, actor: str, within: Within
     ) -> int:
         writing = self._services.writing
+        changed = 0
         if ask.whose.ids is None:
-            user = self._scope(ask.whose, within)
-            if not isinstance(user, UserScope):
-                raise InvalidInput("only a user or memories can be restricted")
-            if isinstance(ask, asks.Lift):
-                return await restriction.lift_user(writing, user, actor=actor)
-            return await restriction.restrict_user(writing, user, actor=actor, at=ask.at)
+            for user in await self._user_scopes(ask, within):
+                if isinstance(ask, asks.Lift):
+                    changed += await restriction.lift_user(writing, user, actor=actor)
+                else:
+                    changed += await restriction.restrict_user(
+                        writing, user, actor=actor, at=ask.at
+                    )
+            return changed
         ids = await self._services.db.read(personal_texts.memory_ids, ask.whose, within)
         if isinstance(ask, asks.Lift):
             return len(await restriction.lift(writing, ids, actor=actor))
-        changed = 0
         for start in range(0, len(ids), MAX_IDS):
             part = ids[start : start + MAX_IDS]
             changed += len((await restriction.restrict(writing, part, actor=actor, at=ask.at)).new)
         return changed
+
+    async def _user_scopes(self, ask: asks.Restrict | asks.Lift, within: Within) -> list[UserScope]:
+        """The ask's scope. For all agents: each project in sight, then agents outside of projects.
+
+        A lift also covers the other agents, each of which can have a restriction of its own.
+        """
+        services = self._services
+        user_id = ask.whose.user_id
+        assert user_id is not None
+        if ask.whose.owner is not None:
+            return [UserScope.of(self._scope(Whose(owner=ask.whose.owner), within), user_id)]
+        await services.store_waiting()
+        own = await trio.to_thread.run_sync(services.local.keys.agent_ids)
+        profiles = filter(None, map(services.agents.known, own))
+        places = {(each.id, each.project_id) for each in profiles}
+        places |= {each for each in await services.db.read(users.owners, user_id) if each[0] in own}
+        known = services.access.current.project_ids
+        projects = {each for each in known if within is None or each in within}
+        agents = {
+            agent for agent, project in places if isinstance(ask, asks.Lift) or project not in known
+        }
+        agents -= {
+            agent for agent, project in places if within is not None and project not in within
+        }
+        owners = [Scope(ScopeKind.PROJECT, each) for each in sorted(projects)]
+        owners += [Scope(ScopeKind.AGENT, each) for each in sorted(agents)]
+        return [UserScope.of(each, user_id) for each in owners]
 
     async def _place_hold(self, ask: asks.PlaceHold, within: Within) -> int:
         """Places nothing that an earlier attempt has placed."""

@@ -155,6 +155,7 @@ async def place_hold(call: Call, given: HoldInput) -> HoldInfo:
         raise InvalidInput("exactly one of scope and memories is required")
     if given.scope is None:
         elsewhere = {*chain(*reach.listed_by_node(call, given.elsewhere or ()).values())}
+        elsewhere.update(await _former_copies(call, given.memories or []))
         await _check_stored(call, {*(given.memories or ())} - elsewhere)
         ids = sorted(elsewhere.union(given.memories or ()))
         return await hold_everywhere(call, ids, Whose(ids=ids), facts, given.repeats)
@@ -168,6 +169,17 @@ async def _check_stored(call: Call, ids: Collection[MemoryId]) -> None:
     stored = await call.services.db.read(data_subjects.homes, sorted(ids))
     if absent := sorted({*ids} - stored.keys()):
         raise NotFound(f"memory {id_text(absent[0])} not found")
+
+
+async def _former_copies(call: Call, ids: list[MemoryId]) -> dict[MemoryId, NodeId]:
+    """The home of each that was here until it was withdrawn, as a restriction does."""
+    access = call.services.access.current
+    withdrawn = await call.services.db.read(data_subjects.withdrawn, ids)
+    return {
+        memory_id: card.home_node
+        for memory_id, agent_id in withdrawn.items()
+        for card in access.cards_of(agent_id)
+    }
 
 
 async def hold_everywhere(
@@ -297,9 +309,11 @@ async def restrict(call: Call, given: RestrictionInput) -> Restricted:
     await reach.check_request(call, given.subject_request)
     at = call.services.local.wall()
     actor = call.credential.actor
-    done = await restriction.restrict(call.services.writing, given.memories, actor=actor, at=at)
+    gone = await _former_copies(call, given.memories)
+    here = [each for each in given.memories if each not in gone]
+    done = await restriction.restrict(call.services.writing, here, actor=actor, at=at)
     members = reach.members_of(call, None)
-    for memory_id, home in done.elsewhere.items():
+    for memory_id, home in {**gone, **done.elsewhere}.items():
         if home in members:
             listed.setdefault(home, set()).add(memory_id)
     nodes = await _change_listed(call, listed, partial(asks.Restrict, at=at))

@@ -28,6 +28,7 @@ from storage.rows.privacy.personal_texts import Whose
 MAX_LISTED: Final = 10_000
 """The most matches of one node in a call."""
 NOT_SEARCHED: Final = "the search did not cover it"
+PARTLY_SEEN: Final = "it also has users in projects that this node is not a member of"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -41,7 +42,8 @@ class MatchesAt(Input):
 class NodeReached(Result):
     """Whether another node has done its part, or else `why` not.
 
-    `changed` counts the memories that it has restricted or lifted, or its parts of a hold.
+    `changed` counts the memories that it has restricted or lifted, or its parts of a hold. A node
+    that was not reached has that count only if it has acted in the projects that both nodes share.
     """
 
     node_id: str
@@ -123,7 +125,8 @@ async def change_members(
                 outcomes.append(outcome(call, member, str(error)))
             else:
                 changed = sum(each.count for each in done)
-                outcomes.append(structs.replace(outcome(call, member), changed=changed))
+                why_not = PARTLY_SEEN if any(each.is_partial for each in done) else None
+                outcomes.append(structs.replace(outcome(call, member, why_not), changed=changed))
 
     async with trio.open_nursery() as nursery:
         for member in asked:
@@ -146,14 +149,19 @@ async def note_step(
 ) -> None:
     """Record in the request which nodes a step has missed, until it is repeated and reaches them.
 
-    A person can have several user ids, so a short keyed hash tells their steps apart.
+    A person can have several user ids, so a short keyed hash tells their steps apart. The name of
+    a step for one project begins with that of the step for all agents, which makes up for it.
     """
     if number is None:
         return
-    if whose.user_id is not None:
-        step += f" {requester_of(call.services.local, f'user {whose.user_id}').hex()[:4]}"
-    missed = {bytes.fromhex(each.node_id) for each in nodes if not each.reached}
     is_search = whose.user_id is None
+    if is_search:
+        step += " matches"
+    else:
+        step += f" {requester_of(call.services.local, f'user {whose.user_id}').hex()[:4]}"
+    if whose.owner is not None:
+        step += f" {whose.owner.id.hex()[:8]}"
+    missed = {bytes.fromhex(each.node_id) for each in nodes if not each.reached}
     asked = members_of(call, None) if is_search else [bytes.fromhex(one.node_id) for one in nodes]
     reached = {*asked} - missed
     await call.services.db.transact(

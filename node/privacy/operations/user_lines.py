@@ -5,11 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
-from msgspec import UNSET
-
 from erasure import user_records, users
 from erasure.offline.glossary import TIERS
-from node.api.results import JsonObject, Omittable, Result, encode
+from node.api.results import JsonObject, Result, encode
 from node.memory.operations.transfer import encode_export
 from node.privacy import asks
 from node.services import Services
@@ -34,13 +32,13 @@ Plan: TypeAlias = list[tuple[TableTier, list[str]]]
 class UserRecord(Result):
     """A line of a user's export that is no live memory: a row of the tier `record`.
 
-    An export of several nodes also has the record `node` for each, which says whether it was read.
+    In an export of several nodes, `fields` has the node's id as `stored_on`, and the record `node`
+    names a node that was not read.
     """
 
     record: str
     what: str
     fields: JsonObject
-    node_id: Omittable[str] = UNSET  # in an export of several nodes
 
 
 async def memory_lines(services: Services, ids: Sequence[MemoryId]) -> bytes:
@@ -114,7 +112,7 @@ class RecordPlans:
     async def _page(self, tier: TableTier, rids: list[str], user_id: str) -> bytes:
         records = await self._services.db.read(records_of, tier, rids, user_id)
         for record in records:
-            record.node_id = self._services.local.node_id.hex()
+            record.fields["stored_on"] = self._services.local.node_id.hex()
         return b"".join(encode(each) + b"\n" for each in records)
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import dataclass, replace
-from typing import Annotated
+from typing import Annotated, cast
 
 import trio
 from msgspec import UNSET, structs
@@ -31,6 +31,7 @@ from node.memory.operations.transfer import ExportLine
 from node.privacy import asks, restriction
 from node.privacy.members import ask_holdings
 from node.privacy.operations import reach
+from node.privacy.operations.desk import OfficersDesk
 from node.privacy.operations.erasures import (
     READERS,
     RequestInput,
@@ -104,8 +105,13 @@ class EraseUserInput(RequestInput):
 
 
 @dataclass(slots=True, kw_only=True)
-class RestrictUserInput(UserInput):
-    """A user of one agent, or of all agents in a `project`.
+class LiftUserInput(ExportUserInput):
+    """A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes."""
+
+
+@dataclass(slots=True, kw_only=True)
+class RestrictUserInput(LiftUserInput):
+    """A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
 
     `subject_request` is the number of a request in the register, which then has the nodes that
     were not reached as `missing_nodes`.
@@ -386,8 +392,8 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
     )
 
 
-async def exported_owner(call: Call, given: ExportUserInput) -> Scope | None:
-    """The agent or project of an export, or None for all agents. Raises as `_user`."""
+async def owner_of(call: Call, given: ExportUserInput) -> Scope | None:
+    """The agent or project of an input, or None for all agents. Raises as `_user`."""
     if given.all_agents:
         _check_all_agents(call, given)
         return None
@@ -396,7 +402,7 @@ async def exported_owner(call: Call, given: ExportUserInput) -> Scope | None:
 
 async def _exported_scopes(call: Call, given: ExportUserInput) -> list[UserScope]:
     """The scopes of an export, once the node has stored what waits in its buffers."""
-    owner = await exported_owner(call, given)
+    owner = await owner_of(call, given)
     await call.services.store_waiting()
     if owner is not None:
         return [UserScope.of(owner, given.user_id)]
@@ -458,37 +464,39 @@ async def export_user_records(call: Call, given: ExportUserInput) -> Reply[UserR
 async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction:
     """Hide a user's memories from all agents and peers, and refuse new ones, until it is lifted.
 
-    For a project, every member that allows this node does the same; `nodes` names the others.
+    Unless it is for one agent, every member that allows this node does the same; `nodes` names the
+    others.
     """
-    user = await _user(call, given)
+    whose = Whose(given.user_id, await owner_of(call, given))
     await reach.check_request(call, given.subject_request)
-    services = call.services
-    whose = Whose(given.user_id, user.owner)
-    at = services.local.wall()
-    actor = call.credential.actor
-    changed = await restriction.restrict_user(services.writing, user, actor=actor, at=at)
-    asked = dict.fromkeys(reach.homes_of(call, user.owner), (asks.Restrict(whose, at),))
-    nodes = await reach.change_members(call, asked)
-    await reach.note_step(call, given.subject_request, RESTRICTION_STEP, whose, nodes)
-    return UserRestriction(True, changed, await _other_nodes(call, user), nodes or UNSET)
+    done = await _change_everywhere(call, asks.Restrict(whose, call.services.local.wall()))
+    await reach.note_step(call, given.subject_request, RESTRICTION_STEP, whose, done.nodes or ())
+    return done
 
 
 @operation(Permission.ERASE, Route("POST", "/api/users/unrestrict"), rate="admin")
-async def unrestrict_user(call: Call, given: UserInput) -> UserRestriction:
+async def unrestrict_user(call: Call, given: LiftUserInput) -> UserRestriction:
     """Lift the restriction of a user and of all their memories, on the same nodes."""
-    user = await _user(call, given)
-    lifted = await restriction.lift_user(call.services.writing, user, actor=call.credential.actor)
-    ask = asks.Lift(Whose(given.user_id, user.owner))
-    nodes = await reach.change_members(
-        call, dict.fromkeys(reach.homes_of(call, user.owner), (ask,))
-    )
-    return UserRestriction(False, lifted, await _other_nodes(call, user), nodes or UNSET)
+    whose = Whose(given.user_id, await owner_of(call, given))
+    return await _change_everywhere(call, asks.Lift(whose))
 
 
-async def _other_nodes(call: Call, user: UserScope) -> list[str]:
+async def _change_everywhere(call: Call, ask: asks.Restrict | asks.Lift) -> UserRestriction:
+    services = call.services
+    here = cast("asks.Changed", await OfficersDesk(services).answer(ask, call.credential.actor))
+    homes = reach.homes_of(call, ask.whose.owner)
+    nodes = await reach.change_members(call, dict.fromkeys(homes, (ask,)))
+    others = await _other_nodes(call, ask.whose)
+    return UserRestriction(isinstance(ask, asks.Restrict), here.count, others, nodes or UNSET)
+
+
+async def _other_nodes(call: Call, whose: Whose) -> list[str]:
     """The other members that have their own agents in the scope."""
-    if user.owner.project_id is None:
+    if whose.owner is None or whose.user_id is None:
+        return [each.hex() for each in reach.members_of(call, None)]
+    if whose.owner.project_id is None:
         return []
+    user = UserScope.of(whose.owner, whose.user_id)
     members = await call.services.db.read(users.members, call.services.local, user)
     return sorted(each.hex() for each in members)
 

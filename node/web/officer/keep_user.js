@@ -8,6 +8,7 @@ import { changedOn, outcomesOf, resultOf } from "./outcome.js";
 import { O } from "./texts.js";
 
 const K = O.keepUser;
+const EVERYWHERE = { label: K.everywhere, fields: { all_agents: true } };
 
 async function send(action, body, report) {
   const answer = await withinRateLimit(() => post(`/api/users/${action}`, body), report);
@@ -17,11 +18,12 @@ async function send(action, body, report) {
 }
 
 /** `choices` are agents and projects, as `ownerChoices` gives them. `finish` gets the result. */
-export function KeepUser({ user, choices, answering, finish, cancel }) {
+export function KeepUser({ user, choices: owners, answering, finish, cancel }) {
   const [action, chooseAction] = useState("restrict");
-  const [owner, chooseOwner] = useState(choices[0].label);
+  const [chosen, chooseOwner] = useState(null);
+  const choices = action === "hold" ? owners : [EVERYWHERE, ...owners]; // a hold has one owner
+  const { label: owner, fields } = choices.find((each) => each.label === chosen) ?? choices[0];
   const act = async (form, report) => {
-    const { fields } = choices.find((each) => each.label === owner);
     const further = { hold: () => holdFacts(form), restrict: () => ({ subject_request: answering.request?.request }) };
     finish(await send(action, { user_id: user, ...fields, ...further[action]?.() }, report));
   };

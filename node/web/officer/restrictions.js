@@ -27,7 +27,8 @@ export async function restrictedMemories(searched) {
   const members = Object.entries(own.members).filter(([id]) => searched?.some((node) => node.id === id && node.matches.length) ?? true);
   const others = await Promise.allSettled(members.map(([id]) => restrictedAt(id)));
   const sentences = others.map(({ reason }, at) => reason && O.reach.missed({ name: members[at][1], why: causeOf(reason) }));
-  return { memories: [...own.memories, ...others.flatMap(({ value }) => value?.memories ?? [])], sentences: sentences.filter(Boolean) };
+  const memories = [...own.memories, ...others.flatMap(({ value }) => value?.memories ?? [])];
+  return { memories, sentences: sentences.filter(Boolean), hasMembers: members.length > 0 };
 }
 
 /** The last call has all that concerns other nodes, so that a node that is down is waited for once. */

@@ -75,7 +75,7 @@ export function SelectionActions({ selection, total, restricted, markRestricted,
   const exportTicked = async (report) => {
     open(null);
     show(null);
-    const body = { ...selectionFields(ticked, nodes), subject_request: given.answering.request?.request };
+    const body = { ...selectionFields(ticked, nodes), words: selection.names, subject_request: given.answering.request?.request };
     show(await saveCopy("/api/subjects/copy", body, report));
   };
   const saveList = () => {

@@ -235,7 +235,7 @@ export const O = {
   },
   reach: {
     reached: (nodes) => `This also covers ${listed(nodes)}.`,
-    missed: ({ name, why }) => `The node ${name} was not reached, because ${why}.`,
+    missed: ({ name, why, changed }) => `The node ${name} was ${changed === undefined ? "not" : "only partly"} reached, because ${why}.`,
   },
   restrict: {
     title: "Restrict the selection",
@@ -262,8 +262,9 @@ export const O = {
     action: "Action",
     actions: { restrict: "Restrict", unrestrict: "Lift the restriction", hold: "Place a legal hold" },
     whose: "For",
+    everywhere: "all agents on all nodes",
     restrict: {
-      ask: "This hides the user's memories from all agents, and refuses new ones until you lift the restriction. For a project, it reaches every node that allows this one.",
+      ask: "This hides the user's memories from all agents, and refuses new ones until you lift the restriction. Unless it is for one agent, it reaches every node that allows this one.",
       yes: "Restrict",
       done: (count) => `The user is restricted, which hides ${memories(count)} more.`,
     },
@@ -302,6 +303,14 @@ export const O = {
       yes: "Release",
     }),
     released: (hold) => `Hold ${hold} is released.`,
+    releasedHolds: "Released holds",
+    releasedOn: "Released",
+    releaseAgain: ({ hold }) => ({
+      open: "Release on other nodes …",
+      title: `Repeat the release of hold ${hold}`,
+      ask: `A node that was not reached when hold ${hold} was released still has its part. This asks every node again.`,
+      yes: "Release",
+    }),
     restrictions: "Restrictions",
     noRestrictions: "No restricted memories.",
     restricted: "Restricted",

@@ -36,17 +36,26 @@ async function release({ hold }, report) {
 
 /** The restricted memories by the call that restricted them, which gave them all one time on all nodes; newest first. */
 async function restrictions() {
-  const { memories: all, sentences } = await restrictedMemories();
+  const { memories: all, ...ofMembers } = await restrictedMemories();
   const byTime = Map.groupBy(all, (each) => each.restricted_at);
-  return { rows: [...byTime].map(([at, memories]) => ({ at, memories })).sort((a, b) => b.at.localeCompare(a.at)), sentences };
+  return { rows: [...byTime].map(([at, memories]) => ({ at, memories })).sort((a, b) => b.at.localeCompare(a.at)), ...ofMembers };
 }
 
 const moment = (at) => `${at.slice(0, 19).replace("T", " ")} UTC`;
 const liftRow = ({ memories }, report) => lift(memories, report);
 const liftTexts = ({ at, memories }) => ({ ...O.lift, title: H.liftOf(moment(at)), open: H.lift, ask: `${O.lift.ask(memories.length)} ${H.usersStay}` });
 
+/** Nothing waits for a node that a release has missed, so the release can be repeated here. */
+const Released = ({ holds, ...given }) => holds.length > 0 && html`
+  <${Endable} name=${H.releasedHolds} rows=${holds} texts=${H.releaseAgain} end=${release} ...${given} columns=${[
+    [H.number, (row) => row.hold],
+    [H.covers, H.covered, "lead"],
+    [H.by, (row) => html`<bdi class="ticket">${row.placed_by}</bdi>`],
+    [H.releasedOn, (row) => html`<time>${row.released_at.slice(0, 10)}</time>`],
+  ]} />`;
+
 const Lists = ({ holds, restricted, ...given }) => html`
-  <${Endable} name=${H.holds} rows=${holds} none=${H.noHolds} texts=${H.release} end=${release} ...${given} columns=${[
+  <${Endable} name=${H.holds} rows=${holds.filter((row) => !row.released_at)} none=${H.noHolds} texts=${H.release} end=${release} ...${given} columns=${[
     [H.number, (row) => row.hold],
     [H.covers, H.covered, "lead"],
     [H.ground, (row) => O.holdGrounds[row.ground]],
@@ -59,10 +68,11 @@ const Lists = ({ holds, restricted, ...given }) => html`
     [H.memories, (row) => number(row.memories.length), "number"],
     [H.agents, (row) => [...new Set(row.memories.map((each) => each.agent))].sort().join(", ")],
   ]} />
-  <${LeftOut} sentences=${restricted.sentences} />`;
+  <${LeftOut} sentences=${restricted.sentences} />
+  ${restricted.hasMembers && html`<${Released} holds=${holds.filter((row) => row.released_at)} ...${given} />`}`;
 
 export default function Holds({ me }) {
-  const found = useAnswer(() => Promise.all([getAll("/api/holds", "holds"), restrictions()]), []);
+  const found = useAnswer(() => Promise.all([getAll("/api/holds", "holds", { released: true, limit: 200 }), restrictions()]), []);
   return html`<div><h1>${H.title}</h1>
     <p class="quiet">${H.about} <a href="#/erasures">${H.find}</a></p>
     <${Answer} of=${found}>${([holds, restricted]) => html`<${Lists} holds=${holds} restricted=${restricted} reload=${found.reload} me=${me} />`}<//></div>`;

@@ -104,6 +104,11 @@ async def search(
     return [SubjectMatch(**{**row, "reasons": tuple(row["reasons"])}) for row in rows]
 
 
+async def withdrawn(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, AgentId]:
+    """The agent of each of `ids` whose replica was deleted here because its home withdrew it."""
+    return {row["memory_id"]: row["agent_id"] for row in await tx.fetch(SQL.withdrawn, ids=[*ids])}
+
+
 async def homes(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, NodeId]:
     """The home node of each of `ids` that is stored here, as an original or a replica."""
     return {row["id"]: row["origin_node"] for row in await tx.fetch(SQL.homes, ids=list(ids))}

@@ -36,7 +36,7 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     id: Id
     section: Section
-    sequence: str | None
+    series: Id | None  # the same for all parts of a conversation or a file
     created_at: Moment
     position: int
     size: int  # in bytes
@@ -60,6 +60,8 @@ class Text(msgspec.Struct, frozen=True, omit_defaults=True):
     holds_until: str | None = None
     tags: list[str] = []
     metadata: str | None = None  # as JSON
+    sequence: str | None = None
+    item_key: str | None = None  # the text of an item is a JSON object
     earlier: list[str] = []  # the texts that edits have replaced, oldest first
 
 

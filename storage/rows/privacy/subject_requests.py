@@ -133,11 +133,17 @@ async def add_erasure(tx: Tx, number: int, erasure_id: str) -> None:
 async def note_step(
     tx: Tx, number: int, step: str, *, reached: Iterable[NodeId], missed: Iterable[NodeId]
 ) -> None:
-    """Record which nodes an export or a restriction has reached; `step` names it and its person."""
+    """Record which nodes an export or a restriction has reached; `step` names it and its person.
+
+    A step also makes up for those whose names begin with its own.
+    """
     request = await get(tx, number, lock=True)
     if request is None:
         return
-    unreached = {*request.unreached} - {f"{step}/{each.hex()}" for each in reached}
+    done = tuple(f"/{each.hex()}" for each in reached)
+    unreached = {
+        each for each in request.unreached if not (each.startswith(step) and each.endswith(done))
+    }
     unreached |= {f"{step}/{each.hex()}" for each in missed}
     if unreached != {*request.unreached}:
         await tx.execute(SQL.set_unreached, number=number, unreached=sorted(unreached))

@@ -90,6 +90,11 @@ WHERE e.model = :model AND m.kind = 'cell' AND (:agent::bytea IS NULL OR m.agent
   AND (:within::bytea[] IS NULL OR coalesce(m.project_id, ''::bytea) = ANY (:within))
 ORDER BY dot_product(e.vector, :vector) DESC, e.memory_id LIMIT :limit;
 
+-- name: withdrawn
+-- The agent of each of these memories whose copy this node has had to delete.
+SELECT w.memory_id, w.agent_id FROM withdrawals w
+WHERE w.memory_id = ANY (:ids::bytea[]) AND NOT EXISTS (SELECT FROM memories m WHERE m.id = w.memory_id);
+
 -- name: homes
 -- The node that hosts the agent of each of these memories; for a replica that is another node.
 SELECT id, origin_node FROM memories WHERE id = ANY (:ids::bytea[]);

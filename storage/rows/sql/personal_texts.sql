@@ -1,12 +1,14 @@
 -- The texts in a person's copy of their data: memories in any state, and logged queries.
 
 -- name: entries
--- The place and size of each text after an id, without the text.
+-- The place and size of each text after an id, without the text. Agents and users can choose the
+-- same key for different conversations, so a series is of all three.
 SELECT m.id::bytea AS id,
        CASE WHEN m.source_type IN ('ontology', 'session-summary') THEN 'facts'
             WHEN m.sequence IS NOT NULL AND 'turn' IN (m.type, m.source_type) THEN 'conversations'
             ELSE 'notes' END AS section,
-       m.sequence, m.created_at, coalesce(m.position, 0) AS position,
+       substr(sha256(m.agent_id || convert_to(coalesce(m.user_id, '') || E'\n' || m.sequence, 'UTF8')), 1, 16) AS series,
+       m.created_at, coalesce(m.position, 0) AS position,
        octet_length(coalesce(m.original, m.content)) + coalesce(octet_length(m.metadata::text), 0) AS size,
        m.origin_node = :node_id AS is_original
 FROM memories m
@@ -28,6 +30,7 @@ SELECT m.id::bytea AS id, m.agent_id::bytea, m.who, m.created_at, coalesce(m.ori
             ELSE 'live' END AS state,
        m.expires_at, m.source_type IS NOT DISTINCT FROM 'session-summary' AS is_summary,
        e.name AS entity, a.claim_key, a.holds_from, a.holds_until, m.tags, m.metadata::text AS metadata,
+       m.sequence, CASE WHEN m.source_type = 'store-item' THEN m.source_id END AS item_key,
        ARRAY(SELECT h.old_content FROM memory_history h
              WHERE h.memory_id = m.id AND h.event = 'updated' AND h.old_content <> coalesce(m.original, m.content)
              ORDER BY h.id) AS earlier
@@ -37,7 +40,8 @@ LEFT JOIN entity_aspects s ON s.id = a.aspect_id
 LEFT JOIN entities e ON e.id = s.entity_id
 WHERE m.kind = 'cell' AND m.id = ANY (:ids::bytea[]) AND {is_personal}
 UNION ALL
-SELECT m.question_id, m.agent_id, NULL, m.created_at, m.query, 'live', NULL, false, NULL, NULL, NULL, NULL, '{}', NULL, '{}'
+SELECT m.question_id, m.agent_id, NULL, m.created_at, m.query, 'live', NULL, false, NULL, NULL, NULL, NULL, '{}', NULL,
+       NULL, NULL, '{}'
 FROM recall_log m
 WHERE m.question_id = ANY (:ids::bytea[]) AND {is_personal};
 

@@ -288,10 +288,18 @@ def test_a_restriction_and_a_hold(mesh: list[Node]) -> None:
         expect(region(page, "Next step")).to_contain_text("Then record the answer.")
         expect(answer(page, "granted")).to_contain_text("no longer use it")
 
+        oslo.stop()
         view(page, "Holds")
         click(page, "Release hold 1")
         click(page, "Release")
         expect(page.get_by_role("main")).to_contain_text("Hold 1 is released. This also covers")
+        restart(oslo, berlin)
+        assert counts("/api/holds", "holds") == [0, 0, 1]
+        page.reload()
+        click(page, "Repeat the release of hold 1")
+        click(page, "Release")
+        expect(page.get_by_role("main")).to_contain_text("This also covers lisbon and oslo.")
+        assert faults(page) == []
         page.get_by_role("row", name="analyst, scout").get_by_role("button").click()
         click(page, "Lift")
         expect(page.get_by_role("main")).to_contain_text("can read 4 memories again")

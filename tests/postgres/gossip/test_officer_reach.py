@@ -20,8 +20,11 @@ from node.api.table import OPERATIONS
 from node.privacy import asks
 from node.privacy.members import Officer
 from node.privacy.operations import collection, desk
+from storage.errors import MnemeshError
 from storage.model import Scope, ScopeKind
+from storage.rows.privacy import data_subjects
 from storage.rows.privacy.personal_texts import Whose
+from storage.users import is_user_record
 from tests.support.mesh import MeshNode, Town, until
 
 pytestmark = pytest.mark.slow
@@ -95,7 +98,7 @@ async def test_an_export_has_each_text_once_and_nothing_of_other_people_or_proje
     assert [page.count(f">{each}") for each in said] == [1] * 5
     assert sorted(said, key=lambda each: page.index(f">{each}")) == said
     assert (count, len(reasons)) == ("4 texts", 2)
-    assert "also has projects" in "".join(reasons)
+    assert "only partly read, because it also has users" in "".join(reasons)
     assert [
         each for each in ("of Ben", "of the choir", "of the ferry") if each in page + lines
     ] == []
@@ -111,15 +114,104 @@ async def test_an_export_has_each_text_once_and_nothing_of_other_people_or_proje
             await call(port, "export_user_records", user_id="cara", project="p")
         ).splitlines()
     ]
-    assert len([each for each in parsed if each.get("node_id") == port.id.hex()]) == len(own)
+    records = [each for each in parsed if is_user_record(each)]  # which an import passes over
+    assert len(records) == len(parsed) - 3
+    assert [each["fields"].get("stored_on") for each in records].count(port.id.hex()) == len(own)
 
     async def missing() -> int:
         return len((await call(office, "get_request", id=1)).get("missing_nodes", ()))
 
     assert await missing() == 2
     allow(ferry, office)  # the link stays as it is
-    assert b"of the ferry" in await call(office, "collect_user", project="p", **whose)
-    assert await missing() == 0
+    of_project = await call(office, "collect_user", project="p", **whose)
+    assert (b"of the ferry" in of_project, b'"record":"node"' in of_project) == (True, False)
+    assert await missing() == 2  # one project does not make up for all agents
+    await call(office, "collect_user", all_agents=True, **whose)
+    assert await missing() == 1  # the port's choir has users
+
+
+async def page_of(node: MeshNode, name: str, **fields: Any) -> tuple[str, str]:
+    """The page and the lines of a copy."""
+    with zipfile.ZipFile(io.BytesIO(await call(node, name, **fields))) as file:
+        return file.read("your-data.html").decode(), file.read("your-data.jsonl").decode()
+
+
+async def test_conversations_with_the_same_key_stay_apart_and_items_have_their_key(
+    town: Town,
+) -> None:
+    office = await town.node("office")
+    for agent in ("clerk", "porter"):
+        await office.agent(agent, SHIPS, None)
+    for number, agent in enumerate(("clerk", "porter", "clerk")):
+        said = [{"role": "user", "content": f"turn {number}"}]
+        await call(
+            office, "append_turns", agent_id=agent, user_id="cara", session="1", messages=said
+        )
+    item = {"namespace": ["seats"], "key": "usual", "value": {"side": "window", "row": 3}}
+    await call(office, "put_items", agent_id="clerk", user_id="cara", items=[item])
+    page, _ = await page_of(office, "copy_user", user_id="cara", all_agents=True)
+    assert page.count("<h3>Conversation of") == 2
+    assert sorted("012", key=lambda each: page.index(f"turn {each}")) == ["0", "2", "1"]
+    assert ("<bdi>usual</bdi>" in page, "side: window" in page) == (True, True)
+
+
+async def test_a_copy_of_matches_has_unreviewed_details_only_if_they_name_the_person(
+    town: Town,
+) -> None:
+    office = await town.node("office")
+    await office.agent("clerk", SHIPS, None)
+    details = {"caller": "CARA LUND", "card": "Ben's 4111", "phone": "030/12345678"}
+    whose = {"agent_id": "clerk", "user_id": "ben"}
+    edited = await note(
+        office, "clerk", "Ben is ill", user_id="ben", metadata=details, tags=["vip"]
+    )
+    for text in ("Cara Lund is late", "The ferry is late"):
+        await call(office, "modify", id=edited, content=text, **whose)
+    words = ["Cara Lund", "+49 30 1234 5678"]
+    for copy in await page_of(office, "copy_matches", memories=[edited], words=words):
+        shown = ("The ferry is late", "Cara Lund is late", "CARA LUND", "030/12345678")
+        assert [each for each in shown if each not in copy] == []
+        assert [each for each in ("Ben", "vip") if each in copy] == []
+
+
+async def test_a_restriction_for_all_agents_covers_all_that_the_nodes_share(town: Town) -> None:
+    office, port, _ = await three_nodes(town)
+    await office.agent("porter", SHIPS, None)
+    await port.agent("pilot", SHIPS, None)
+    agents = [(office, "clerk"), (office, "porter"), (port, "docker"), (port, "pilot")]
+    for node, agent in [*agents, (port, "singer")]:
+        await note(node, agent, f"of the {agent}")
+    whose = {"user_id": "cara", "all_agents": True}
+
+    done = await call(office, "restrict_user", **whose)
+    (of_port,) = (each for each in done["nodes"] if each["node_id"] == port.id.hex())
+    assert (done["changed"], of_port["changed"], of_port["reached"]) == (2, 2, False)
+    for node, agent in agents:
+        with pytest.raises(MnemeshError, match="restricted"):
+            await note(node, agent, "more")
+    await note(port, "singer", "more")
+
+    await call(office, "unrestrict_user", **whose)
+    for node, agent in agents:
+        await note(node, agent, "more")
+        assert (await call(node, "list_restricted"))["memories"] == []
+
+
+async def test_a_list_with_a_copy_can_be_restricted_again_and_held(town: Town) -> None:
+    office, port, _ = await three_nodes(town)
+    shared = await note(port, "docker", f"a claim about {SHIPS}", visibility="global")
+    memory_id = bytes.fromhex(shared.replace("-", ""))
+    await until(lambda: office.has(memory_id), "the copy")
+
+    async def is_gone() -> bool:
+        return not await office.services.db.read(data_subjects.homes, [memory_id])
+
+    for changed in (1, 0):
+        done = await call(office, "restrict", memories=[shared])
+        assert [each["changed"] for each in done["nodes"]] == [changed]
+        await until(is_gone, "the deletion of the copy")
+    await call(office, "place_hold", memories=[shared], ground="law")
+    assert len((await call(port, "list_holds"))["holds"]) == 1
 
 
 async def test_a_member_refuses_what_is_not_one_persons_or_not_shared(town: Town) -> None:

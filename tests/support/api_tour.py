@@ -273,6 +273,7 @@ async def _privacy(ask: Tour) -> None:
     await ask("GET /api/holds", limit=1)
     await ask("POST /api/subjects/search", who=["Eve"], limit=1)
     await ask("POST /api/subjects/report", who=["Eve"])
+    await ask("POST /api/subjects/copy", memories=ids, words=["Eve"])
     await ask("GET /api/agents/{name}/report", name="ann")
     await ask("DELETE /api/holds/{id}", id=hold["hold"])
     await ask("POST /api/restrictions", memories=ids[:1])
@@ -293,7 +294,7 @@ async def _privacy(ask: Tour) -> None:
     await ask("GET /api/users", agent_id="ann", limit=1)
     await ask("GET /api/totals", **user)
     await ask("POST /api/users/find", contains="u-")
-    for verb in ("restrict", "unrestrict", "export", "records"):
+    for verb in ("restrict", "unrestrict", "export", "records", "collect", "copy"):
         await ask(f"POST /api/users/{verb}", **user)
     async with trio.open_nursery() as nursery:
         await nursery.start(driver.run, ask.edge.services.erasure)

@@ -34,6 +34,12 @@ def answer_with(
     return sent
 
 
+def _encoded(line: object) -> bytes:
+    if isinstance(line, bytes):
+        return line
+    return json.dumps(line, ensure_ascii=False).encode() + b"\n"
+
+
 @contextmanager
 def a_node_that_says(script: Script) -> Iterator[tuple[str, list[str]]]:
     """A server that answers each request with the next status and lines; its URL and what came."""
@@ -51,8 +57,7 @@ def a_node_that_says(script: Script) -> Iterator[tuple[str, list[str]]]:
             if status == 429:
                 self.send_header("Retry-After", "7")
             self.end_headers()
-            texts = [json.dumps(line, ensure_ascii=False).encode() for line in lines]
-            self.wfile.write(b"".join(text + b"\n" for text in texts))
+            self.wfile.write(b"".join(map(_encoded, lines)))
 
         def do_POST(self) -> None:
             self.rfile.read(int(self.headers["content-length"]))

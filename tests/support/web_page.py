@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import zipfile
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -143,6 +144,12 @@ def confirm(form: Locator, user: str, ticket: str) -> None:
     form.get_by_label("Ticket").fill(ticket)
     form.get_by_label("Type the user's ID").fill(user)
     form.get_by_role("button", name="Erase", exact=True).click()
+
+
+def exported(part: Locator, folder: Path) -> str:
+    """Click "Export"; returns the JSON lines of the copy that it downloads."""
+    with zipfile.ZipFile(save(part, "Export", folder)) as copy:
+        return copy.read("your-data.jsonl").decode()
 
 
 def save(part: Locator, button: str, folder: Path) -> Path:

@@ -6,10 +6,10 @@ the comment of a ZIP file.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field
-from typing import Annotated, Final
+from typing import Annotated, Any, ClassVar, Final
 
 import msgspec
 import trio
@@ -62,6 +62,13 @@ class CopyMatchesInput(Input):
     text only if that contains one of the searched `words`. `not_searched` are nodes that can have
     more. `subject_request` is as for `copy_user`.
     """
+
+    RULES: ClassVar[Mapping[str, Any]] = {
+        "anyOf": [
+            {"required": [name], "properties": {name: {"minItems": 1}}}
+            for name in ("memories", "elsewhere")
+        ]
+    }
 
     memories: Annotated[list[Id], Field(max_length=MAX_LISTED)] = field(default_factory=list)
     elsewhere: Annotated[list[MatchesAt], Field(max_length=MAX_NODES)] = field(default_factory=list)

@@ -15,7 +15,7 @@ from ops.mesh.mesh_run import PROJECT, wait_until
 from ops.mesh.nodes import Node
 from tests.e2e.programs import add_agents, programs, say
 from tests.support.node_pair import ARRIVAL_S, join
-from tests.support.web_page import confirm, faults, find, needs_browser, opened, save
+from tests.support.web_page import confirm, exported, faults, find, needs_browser, opened, save
 
 pytestmark = [pytest.mark.e2e, needs_browser]
 
@@ -52,8 +52,8 @@ def test_a_request_ends_in_one_verified_download(mesh: list[Node], tmp_path: Pat
     with opened(home.api.url, token) as page:
         ann = find(page, "ANN@", ANN)
         expect(ann.locator("td.lead")).to_have_text(["sales", "support"])
-        exported = save(ann, "Export", tmp_path).read_text("utf-8").splitlines()
-        texts = {json.loads(line).get("content") for line in exported}
+        lines = exported(ann, tmp_path).splitlines()
+        texts = {json.loads(line).get("content") for line in lines}
         assert texts == {"Ann wrote to sales", "Ann wrote to support", None}
         ann.get_by_role("button", name="Erase this user").click()
         ann.get_by_label("Legal basis").select_option("gdpr-17-1-b")
@@ -124,13 +124,15 @@ def test_the_page_and_the_command_say_which_agents_keep_her_data(mesh: list[Node
         def erase_for(choice: str) -> None:
             ann = find(page, ANN, ANN)
             ann.get_by_role("button", name="anyway").click()
+            expect(ann.get_by_label("Erase for")).to_have_value(f"all agents in {PROJECT}")
+            ann.get_by_label("Erase for").select_option("all agents on this node")
             expect(note).to_contain_text(left)
             ann.get_by_label("Erase for").select_option(choice)
             confirm(ann, ANN, "ticket 4711")
 
         erase_for("the agent sales")
         expect(note).to_contain_text("Not complete: data for this user is left.")
-        expect(note).to_contain_text(remedy)
+        expect(note).to_contain_text(f"choose “all agents in {PROJECT}” under “Erase for”")
         expect(page.get_by_role("main")).not_to_contain_text("The data is erased from every")
         assert faults(page) == []
         page.get_by_role("link", name="All erasures").click()

@@ -25,7 +25,7 @@ from tests.support.officer_page import (
 )
 from tests.support.services import Edge, edge, served
 from tests.support.user_erasures import ANN, ok, remember, texts
-from tests.support.web_page import SCRIPT, browse, faults, find, needs_browser, save
+from tests.support.web_page import SCRIPT, browse, exported, faults, find, needs_browser, save
 
 __all__ = ["edge", "served"]
 
@@ -114,9 +114,9 @@ async def test_two_thousand_matches_are_reviewed_and_erased_with_their_claims(
         expect_ticked(page, 2_000, 2_121)
         click(page, "Go on to the next page")
         expect(page.get_by_text("Page 2 of 43")).to_be_visible()
-        exported = save(page.get_by_role("main"), "Export", tmp_path).read_text("utf-8")
-        found = [json.loads(line).get("text") for line in exported.splitlines()]
-        assert (len(found), notes[-1] in found, "Berg" in exported) == (2_002, True, False)
+        lines = exported(page.get_by_role("main"), tmp_path)
+        found = [json.loads(line).get("text") for line in lines.splitlines()]
+        assert (len(found), notes[-1] in found, "Berg" in lines) == (2_000, True, False)
 
         click(page, "Erase …")
         page.get_by_label("Ticket", exact=True).fill("case 9")

@@ -10,7 +10,7 @@ from playwright.sync_api import Page, expect
 from erasure.settings import ErasureSettings
 from tests.support.services import Edge, edge, served
 from tests.support.user_erasures import ANN, ok, remember, revoke_a_node, texts
-from tests.support.web_page import SCRIPT, browse, confirm, find, needs_browser, save
+from tests.support.web_page import SCRIPT, browse, confirm, exported, find, needs_browser, save
 
 __all__ = ["edge", "served"]
 
@@ -29,7 +29,7 @@ async def test_an_odd_id_stays_text_and_is_erased_in_any_scope(
     def walk(page: Page) -> None:
         user = find(page, "%_", odd)
         expect(user).to_contain_text("extra spaces")
-        assert "Likes tea" in save(user, "Export", tmp_path).read_text("utf-8")
+        assert "Likes tea" in exported(user, tmp_path)
         user.get_by_role("button", name="Erase this user").click()
         confirm(user, odd.strip(), "<i>`1`</i>")
         expect(page.get_by_role("heading", level=1)).to_have_text("Erasure: <i>`1`</i>")

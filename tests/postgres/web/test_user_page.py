@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 
 import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
-from tests.support.web_page import SCRIPT, browse, faults, needs_browser
+from tests.support.web_page import SCRIPT, browse, exported, faults, needs_browser
 
 __all__ = ["edge", "served"]
 
@@ -29,7 +30,7 @@ BROKEN_WORDS = """() => [...document.querySelectorAll("td, td *")]
     }).map(([word]) => word))"""
 
 
-async def test_a_user_is_found_read_exported_and_erased(served: Edge) -> None:
+async def test_a_user_is_found_read_exported_and_erased(served: Edge, tmp_path: Path) -> None:
     await served.world.agent("idle")
     await served.world.agent("shop")
     for user, text, day in (
@@ -80,9 +81,7 @@ async def test_a_user_is_found_read_exported_and_erased(served: Edge) -> None:
         search("Speaker", "assistant", ["Noted"])
         search("Text contains", "WALNUT", [ALLERGY])
         search("To", "2020-03-20", [SCRIPT])
-        with page.expect_download() as saved:
-            page.get_by_role("button", name="Export").click()
-        lines = [json.loads(line) for line in saved.value.path().read_text("utf-8").splitlines()]
+        lines = map(json.loads, exported(page.get_by_role("main"), tmp_path).splitlines())
         assert {each.get("content") for each in lines} == {SCRIPT, ALLERGY, "Noted", None}
         page.get_by_role("button", name="Details").click()
         page.get_by_role("button", name="Forget …").click()

@@ -64,11 +64,12 @@ def test_a_member_cannot_keep_a_memory_from_its_erasure_by_listing_it_first(tmp_
 
 def test_a_list_means_the_same_memories_at_another_node(tmp_path: Path) -> None:
     file = tmp_path / "ann.jsonl"
+    missed = {"node_id": HERE, "name": "berlin", "reached": False, "why": "it is down"}
     script = [
         answer(HERE, OWN, members=(THERE,)),
         answer(THERE, FOREIGN),
         (200, [{"node_id": THERE}]),
-        (200, [{"restricted": [FOREIGN]}]),
+        (200, [{"restricted": [FOREIGN], "nodes": [missed]}]),
         answer(THERE),
     ]
     with a_node_that_says(script) as (url, _):
@@ -76,7 +77,7 @@ def test_a_list_means_the_same_memories_at_another_node(tmp_path: Path) -> None:
         CliRunner().invoke(cli, [*search, "ann", "-o", str(file)])
         placed = CliRunner().invoke(cli, ["restriction", "place", str(file), "--url", url])
         added = CliRunner().invoke(cli, [*search, "--add", str(file)])
-    assert f"skipped: 1 memories of node {HERE}" in placed.stderr
+    assert "The node berlin was not reached, because it is down." in placed.stderr
     assert "continue there" in added.stderr
     listed = read_list(file)
     listed.move_to(THERE)
@@ -103,7 +104,7 @@ def test_a_hold_on_a_list_of_only_questions_is_refused(tmp_path: Path) -> None:
     hold = ["hold", "selection", str(file), "--ground", "gdpr-17-3-e", "--by", "file 12/26"]
     with a_node_that_says([(200, [{"node_id": HERE}])]) as (url, _):
         done = CliRunner().invoke(cli, [*hold, "--url", url])
-    assert (done.exit_code, "lists no memories" in done.stderr) == (ERASURE_USAGE, True)
+    assert (done.exit_code, "only logged queries" in done.stderr) == (ERASURE_USAGE, True)
 
 
 @pytest.mark.parametrize(("ids", "more"), [((FOREIGN,), False), ((FOREIGN, COPY), True)])

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import stat
+import zipfile
 from base64 import b64encode
 from pathlib import Path
 from typing import Any
@@ -83,7 +85,8 @@ def test_a_link_is_never_written_through(workspace: Path, tmp_path: Path) -> Non
 
 
 def test_every_verb_that_writes_a_file_is_tried() -> None:
-    known = {*WRITING, "node certificate", "erasure certificate"}  # the last is `certificate`
+    aliases = {"erasure certificate"}  # of `certificate`
+    known = {*WRITING, *aliases, "node certificate", "subject copy"}
     writing = {
         name
         for name, command in commands(cli).items()
@@ -99,6 +102,21 @@ def test_no_verb_writes_through_a_link_or_for_others(verb: str, tmp_path: Path) 
     place.symlink_to(target)
     command = (*verb.split(), *arguments, "-o", str(place))
     with a_node_that_says([(200, [answer])] * 2) as (url, _):
+        assert run(*command, "--url", url).exit_code != 0
+        done = run(*command, "--url", url, "--force")
+    assert done.exit_code == 0, done.output
+    assert (target.exists(), stat.S_IMODE(place.lstat().st_mode)) == (False, 0o600)
+
+
+def test_a_persons_copy_is_not_written_through_a_link_or_for_others(tmp_path: Path) -> None:
+    listed, target, place = (tmp_path / name for name in ("ann.jsonl", "target", "ann.zip"))
+    listed.write_text(json.dumps({"id": "1" * 32}))
+    place.symlink_to(target)
+    copy = io.BytesIO()
+    with zipfile.ZipFile(copy, "w") as archive:
+        archive.comment = b"1 texts"
+    command = ("subject", "copy", str(listed), "-o", str(place))
+    with a_node_that_says([(200, [{}]), (200, [{}]), (200, [copy.getvalue()])]) as (url, _):
         assert run(*command, "--url", url).exit_code != 0
         done = run(*command, "--url", url, "--force")
     assert done.exit_code == 0, done.output

@@ -222,7 +222,7 @@ def _without_a_node(proxy: Proxy) -> Iterator[Result]:
 def _with_several_keys(proxy: Proxy) -> Iterator[Result]:
     (proxy.machine.sandbox.home / "keys.py").write_text(KEYS)
     proxy.restart(
-        guides.settings("litellm", 1) | {"general_settings": {"custom_auth": "keys.check"}}
+        guides.settings("litellm", 2) | {"general_settings": {"custom_auth": "keys.check"}}
     )
     proxy.ask("cleo", "I am a vegan.", stored_for="staff:cleo", key="sk-open-webui")
     asked = proxy.ask("cleo", "Suggest a dinner", key="sk-n8n")

@@ -9,7 +9,6 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 from pathlib import Path
 
 import httpx
@@ -137,7 +136,7 @@ from mcp.client.stdio import stdio_client
 from mcp.client.streamable_http import streamablehttp_client
 from mcp.shared.exceptions import McpError
 
-async def main(url, token, python):
+async def main(url, token):
     headers = {"Authorization": f"Bearer {token}"}
     async with streamablehttp_client(f"{url}/mcp", headers) as (read, write, _):
         async with ClientSession(read, write) as session:
@@ -145,7 +144,7 @@ async def main(url, token, python):
                 await session.initialize()
             except McpError as error:
                 print("http:", error)
-    server = StdioServerParameters(command=python, args=["-m", "mnemesh", "mcp", "--path", "node"])
+    server = StdioServerParameters(command="venv/bin/mnemesh", args=["mcp", "--path", "node"])
     async with stdio_client(server) as streams, ClientSession(*streams) as session:
         await session.initialize()
         answer = await session.call_tool("recall", {"query": "when do we deploy?"})
@@ -155,7 +154,7 @@ anyio.run(main, *sys.argv[1:])
 """
 
 
-def test_with_mcp_1_only_the_mcp_server_needs_another_environment(beside_crewai: Path) -> None:
+def test_with_mcp_1_the_tools_work_over_stdio_and_http_says_what_to_do(beside_crewai: Path) -> None:
     def mnemesh(arguments: str) -> str:
         return shell(f"venv/bin/mnemesh {arguments} --path node", beside_crewai)
 
@@ -166,12 +165,9 @@ def test_with_mcp_1_only_the_mcp_server_needs_another_environment(beside_crewai:
     try:
         mnemesh("remember 'Deploys run on Friday'")
         assert "healthy" in mnemesh("status")
-        refused = run("venv/bin/mnemesh mcp --path node", beside_crewai)
         access = "$(cat node/.daemon/http) $(cat node/.daemon/credential)"
-        printed = shell(f"venv/bin/python host.py {access} {sys.executable}", beside_crewai)
+        printed = shell(f"venv/bin/python host.py {access}", beside_crewai)
     finally:
         mnemesh("down")
-    assert refused.returncode == 1
-    assert refused.stderr.startswith("Error: the MCP server needs mcp")
     assert "http: the MCP server needs mcp" in printed
     assert "stdio: 1. Deploys run on Friday" in printed

@@ -23,6 +23,7 @@ from tests.processors.query_log import vector_queries
 
 VECTOR_TESTS = (
     "embed/test_model_switch.py::test_an_erasure_clears_the_new_vectors_and_their_index",
+    "knowledge/test_outdated_sources.py::test_the_source_of_a_replaced_claim_is_outdated[resident]",
     "memory/test_items.py::test_a_search_over_http_ranks_by_words_and_takes_any_query",
     "memory/test_shared_items.py::test_each_user_has_keys_of_their_own",
     "privacy/test_data_subjects.py::test_memories_of_all_agents_are_found_with_the_reasons",
@@ -102,7 +103,9 @@ def portable(tmp_path_factory) -> dict[str, str]:
     install = [sys.executable, "-m", "pip", "install", "-qq", "--no-deps", "--no-cache-dir"]
     install += ["--target", target, f"hnswlib=={version('hnswlib')}"]
     subprocess.run(install, env=os.environ | {"HNSWLIB_NO_NATIVE": "1"}, check=True)
-    return os.environ | {"PYTHONPATH": str(target)}
+    environment = os.environ | {"PYTHONPATH": str(target)}
+    environment.pop("OPENBLAS_CORETYPE", None)  # numpy has to detect the emulated processor
+    return environment
 
 
 @pytest.mark.parametrize("cpu", ["IvyBridge", "Nehalem"])

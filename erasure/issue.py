@@ -27,7 +27,7 @@ from erasure.certificates import (
 )
 from erasure.erasure_context import ErasureContext, ErasureRun, LedgerForked, Role, State
 from erasure.log_entries import LedgerKind, log_id
-from erasure.logged_scopes import anonymise_erased
+from erasure.logged_scopes import anonymise_erased, log_restriction
 from erasure.offline import hashes
 from erasure.offline.schema import (
     LEFT_BYTES,
@@ -163,7 +163,8 @@ async def set_certified(tx: Tx, node: LocalNode, row: ErasureRow, scope: Scope |
     if row.kind == ScopeKind.USER:  # a person who returns starts empty
         await user_scopes.reopen(tx, row.scope_id, node.clock.now())
     if scope is not None and scope.kind is not ScopeKind.SELECTION:
-        await user_scopes.end_restrictions(tx, scope)
+        for user in await user_scopes.end_restrictions(tx, scope):
+            log_restriction(tx, node, user, restricted=False)
 
 
 async def close_if_due(ctx: ErasureContext, erasure_id: str) -> bool:

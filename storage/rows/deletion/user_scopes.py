@@ -162,12 +162,16 @@ async def set_restricted(tx: Tx, scope_id: int, *, restricted: bool) -> None:
     await anonymise(tx)
 
 
-async def end_restrictions(tx: Tx, erased: Scope) -> None:
-    """Lift the restrictions of users within an erased scope, unless they still cover memories."""
+async def end_restrictions(tx: Tx, erased: Scope) -> list[UserScope]:
+    """Lift the restrictions of users within an erased scope, unless they still cover memories.
+
+    Returns the users whose restrictions have ended.
+    """
     user = erased if isinstance(erased, UserScope) else None
     owner = user.owner if user else erased
-    await tx.execute(SQL.end_restrictions, owner=owner.id, user=user and user.digest)
+    rows = await tx.fetch(SQL.end_restrictions, owner=owner.id, user=user and user.digest)
     await anonymise(tx)
+    return [each for row in rows if (each := stored_scope(*row)) is not None]
 
 
 async def restricted_in_closed(tx: Tx, scope_id: int) -> list[UserScope]:

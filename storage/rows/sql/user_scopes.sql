@@ -57,7 +57,8 @@ WHERE user_digest IS NOT NULL AND restricted AND user_digest = coalesce(:user::b
   AND NOT EXISTS (SELECT FROM memories m
                   WHERE m.user_id IS NOT NULL AND user_digest(m.user_id) = s.user_digest
                     AND s.owner_id IN (m.agent_id, m.project_id)
-                    AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id));
+                    AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id))
+RETURNING owner_kind, owner_id, user_digest;
 
 -- name: restricted_in_closed
 -- The users whose restrictions `clear_ext_id` of scopes.sql ends.

@@ -228,6 +228,16 @@ async def test_a_restriction_that_ended_with_an_erased_project_does_not_return(
         assert len(await history.edge.world.rows("SELECT 1 FROM scopes WHERE restricted")) == 1
 
 
+@pytest.mark.parametrize("restricted_for", ["restrict_user:0", "restrict_user:2"])
+async def test_a_restriction_that_ended_with_a_user_without_data_does_not_return(
+    site: Site, restricted_for: str
+) -> None:
+    async with AsyncExitStack() as stack:
+        history = RollbackHistory(site, stack)
+        await history.run(f"remember copy {restricted_for} erase_user:2 go_back")
+        assert await history.edge.world.rows("SELECT 1 FROM scopes WHERE restricted") == []
+
+
 async def test_short_runs_apply_retention_before_and_after_a_restore(site: Site) -> None:
     site.use_keyring()
     async with AsyncExitStack() as stack:

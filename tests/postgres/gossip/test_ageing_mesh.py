@@ -225,9 +225,10 @@ class History:
         await self.mesh.start(member)
         if self.mesh.running == [member]:
             assert not member.is_in_step, f"{member} cannot know that it is in step"
-        for other, offered in stores.items():
-            if can_link(member, other):
-                await self.check_word(member, offered)
+        # It may be in step before it can reach a member that joined while it was away.
+        known = [other for other in stores if can_link(member, other)]
+        for other in known:
+            await self.check_word(member, stores[other])
 
     # The invariants
 

@@ -13,7 +13,7 @@ import trio
 
 from storage.foreground import PAUSES_FOR, Foreground
 from storage.health import Health
-from storage.identity.clock import HybridClock
+from storage.identity.clock import DRIFT_MS, HybridClock, millis, wall_ms
 from storage.identity.keyring import KeyStore, NodeIdentity
 from storage.model import Handle, NodeId, Scope
 from storage.rows.deletion.mark_keys import MarkKeys
@@ -51,6 +51,16 @@ class LocalNode:
     def removal(self, erasure_id: str = "") -> Removal:
         """A removal that takes place now."""
         return Removal(self.mark_keys, self.clock.now(), self.wall(), erasure_id)
+
+    async def outwait_clock(self) -> None:
+        """Return once the wall clock has passed every timestamp so far.
+
+        Timestamps are a few seconds ahead after a restart, or if a peer's clock is. A removal waits
+        for that before it answers, or the caller's next message would seem older than the removal.
+        """
+        ahead_ms = millis(self.clock.last) - wall_ms(self.wall)
+        if 0 <= ahead_ms <= DRIFT_MS:  # a clock that was set back further is not waited for
+            await trio.sleep((ahead_ms + 1) / 1000)
 
     def handle(self, scope: Scope) -> Handle:
         """The pseudonym of a scope in this mesh."""

@@ -45,6 +45,8 @@ async def await_erasures(
                 f"the erasure has no certificate yet, and goes on; see `mnemesh erasure "
                 f"status {erasure_id}`"
             )
+    if wait:
+        await services.local.outwait_clock()
     deadline = trio.current_time() + (RECEIPT_WAIT_S if wait else 0)
     return [await _await_receipts(services, erasure_id, deadline) for erasure_id in ids]
 

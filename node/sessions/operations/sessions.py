@@ -401,7 +401,9 @@ async def forget_session(call: Call, given: SessionName) -> Count:
     agent = call.agent(given.agent_id)
     key = session_key(agent, given.session)
     await call.services.spool.catch_up()
-    return Count(await call.services.sessions.forget(agent, key, call.credential.actor))
+    count = await call.services.sessions.forget(agent, key, call.credential.actor)
+    await call.services.local.outwait_clock()
+    return Count(count)
 
 
 async def _transcript(

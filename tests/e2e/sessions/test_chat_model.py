@@ -213,6 +213,19 @@ def node() -> Iterator[Node]:
         yield started
 
 
+@pytest.mark.parametrize("removal", [Chat.forget_session, Chat.erase_user])
+def test_a_dated_message_is_stored_right_after_a_restart_and_a_removal(node: Node, removal) -> None:
+    """A node's timestamps begin a few seconds ahead of the wall clock."""
+    with BlockingClient(node.workspace) as memory:
+        chat = Chat(memory, "history", "dates", random.Random(removal.__name__))
+        chat.say()
+        node.stop()
+        node.start()
+        removal(chat)
+        chat.say()
+        chat.check()
+
+
 @each_seed([0])
 def test_removed_text_stays_removed_and_no_message_is_lost(node: Node, seed: int) -> None:
     with BlockingClient(node.workspace) as memory:

@@ -17,7 +17,7 @@ import pytest
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import await_exit, free_port
 from tests.support.chat_server import ChatServer, chat
-from tests.support.installing import NEW_ENVIRONMENT, UV, blocks, clone_into, newcomer, run, shell
+from tests.support.installing import NEW_ENVIRONMENT, UV, blocks, clone_into, newcomer, shell
 
 __all__ = ["chat"]
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from gossip.members import CONNECT_MS
 from tests.support.memory import ADDRESS
 from tests.support.services import Edge, edge, served, write_config
 
@@ -30,6 +31,8 @@ NETWORKING = ("/api/projects/redeem", "/api/node/gossip")
 """They would dial or listen at generated addresses."""
 MODEL_SWITCH = "/api/model/switch"
 """It would read a generated folder, or restart the node in the middle of the run."""
+TIMEOUT_S = 10 + CONNECT_MS // 1_000
+"""The default, and the wait for a link: the run may admit a member that never comes online."""
 SETTINGS = """
 [checks.positive_data_acceptance]
 expected-statuses = ["2xx", "3xx", "401", "403", "404", "409", "410", "429", "5xx"]
@@ -47,6 +50,7 @@ async def test_schemathesis_finds_no_fault(served: Edge, tmp_path: Path) -> None
         *(word for path in (*NETWORKING, MODEL_SWITCH) for word in ("--exclude-path", path)),
         *("--checks", ",".join(CHECKS), "--phases", "fuzzing", "--mode", "all"),
         *("--max-examples", "1", "--seed", "1", "--no-shrink", "--no-color"),
+        *("--request-timeout", str(TIMEOUT_S)),
     ]
     (tmp_path / "schemathesis.toml").write_text(SETTINGS)
     environment = os.environ | {

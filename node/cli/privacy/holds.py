@@ -212,6 +212,8 @@ def _print_hold(answer: Answer) -> None:
 
 
 def _covered(each: dict[str, Any]) -> str:
+    if each["covers"] == "user":  # A hold has only a hash of the user's id.
+        return "one user"
     if each["memories"]:
         return f"{each['memories']} memories" if each["memories"] > 1 else "1 memory"
     return f"{each['covers']} {each['name'] or 'erased'}"

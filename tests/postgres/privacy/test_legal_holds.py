@@ -55,6 +55,14 @@ async def test_what_is_held_outlasts_an_erasure_until_its_release(
     assert kinds.count("hold_placed") == kinds.count("hold_released") == 2
 
 
+async def test_a_hold_on_a_user_is_shown_as_such(served: Edge) -> None:
+    await run(served, "remember", "Ann likes tea", "--user", "ann")
+    placed = await run(served, "hold", "user", "ann", *GROUND)
+    assert "covers  one user" in placed.stdout
+    listed = await run(served, "hold", "list")
+    assert re.search(r"1 +one user +gdpr-17-3-e", listed.stdout), listed.stdout
+
+
 async def test_a_hold_on_an_agent_refuses_its_erasure(edge: Edge) -> None:
     await edge.world.store(await edge.world.agent("bob"), "an invoice")
     scope = {"scope": {"kind": "agent", "id": "bob"}}

@@ -85,7 +85,8 @@ def test_a_compaction_forgets_nothing_but_clearing_the_chat_does(team):
 
     async def chat():
         for n in range(12):
-            agent = Agent(name="buyer", model=scripted(f"The code is QX-{n}"))
+            answer = f"Answer {n}" if n else "The code is QX-0"
+            agent = Agent(name="buyer", model=scripted(answer))
             await Runner.run(agent, f"Question {n}", session=session)
         await session.run_compaction({"force": True})
         return await session.get_items()

@@ -12,9 +12,14 @@ from __future__ import annotations
 
 import json
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+
+import trio
+
+from mnemesh import hook
 
 EXPLANATION = (
     "The outage came from the connection pool: the nightly report held all 20 connections, so "
@@ -39,6 +44,16 @@ def make_repository(folder: Path, remote: str | None = None) -> Path:
     if remote:
         git(folder, "remote", "add", "origin", remote)
     return folder
+
+
+async def run_hook(event: dict[str, Any], options: dict[str, str]) -> dict[str, Any]:
+    """Handle an event in this process, at least a millisecond after the previous event.
+
+    A real hook takes longer than that to start. Within one millisecond, a request to forget would
+    also retract the answer before it.
+    """
+    await trio.to_thread.run_sync(time.sleep, 0.002)
+    return await trio.to_thread.run_sync(hook.handle, event, options)
 
 
 def replay(harness: str, root: Path, *, headless: bool = False) -> Iterator[dict[str, Any]]:

@@ -30,6 +30,7 @@ from node.cli.command_group import Failure
 from node.cli.main import cli
 from node.cli.mcp_command import NodeLink
 from node.cli.node_api import Node
+from tests.support.assistants import run_hook
 from tests.support.port import Port, port
 from tests.support.services import LOCAL, Edge, edge, served
 from tests.support.sessions import transcript
@@ -293,7 +294,7 @@ async def test_a_hook_sends_a_turn_again_until_it_is_stored_once(
     async def run(url: str, name: str, **fields: str) -> dict[str, Any]:
         event = {"hook_event_name": name, "session_id": "s", **fields}
         options = {"harness": "codex", "path": str(folder), "url": url}
-        return await trio.to_thread.run_sync(hook.handle, event, options)
+        return await run_hook(event, options)
 
     assert f"no node is ready ({DOWN}: " in (await run(DOWN, "SessionStart"))["systemMessage"]
     losing = await before_http(served, nursery, "lose")

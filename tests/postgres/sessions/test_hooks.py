@@ -29,7 +29,7 @@ from node.sessions import spool
 from node.sessions.spool import file_names
 from storage.errors import Unavailable
 from storage.user_scope import user_digest
-from tests.support.assistants import EXPLANATION, SUMMARY, make_repository, replay
+from tests.support.assistants import EXPLANATION, SUMMARY, make_repository, replay, run_hook
 from tests.support.services import LOCAL, Edge, edge, served
 from tests.support.sessions import transcript
 
@@ -100,7 +100,7 @@ def fire(served: Edge, monkeypatch: pytest.MonkeyPatch) -> Fire:
 
     async def handle(event: dict[str, Any], **more: str) -> str:
         options = {"path": str(served.services.workspace.root), "harness": "claude-code"} | more
-        answer = await trio.to_thread.run_sync(hook.handle, event, options)
+        answer = await run_hook(event, options)
         await served.services.spool.store()
         assert "systemMessage" not in answer
         return str(answer.get("hookSpecificOutput", {}).get("additionalContext", ""))

@@ -16,7 +16,7 @@ from mnemesh import hook
 from mnemesh.assistants import live_transcript
 from node.cli.assistant_settings import EVENTS
 from node.cli.main import cli
-from tests.support.assistants import replay_interactive
+from tests.support.assistants import replay_interactive, run_hook
 from tests.support.services import LOCAL, Edge, edge, served
 
 __all__ = ["edge", "served"]
@@ -42,7 +42,7 @@ class Session:
     async def fire(self, name: str, **fields: Any) -> None:
         event = {"session_id": self.key, "cwd": str(self.folder), "hook_event_name": name}
         event |= {"transcript_path": str(self.transcript)} | fields
-        await trio.to_thread.run_sync(hook.handle, event, self.options)
+        await run_hook(event, self.options)
 
     async def talk(self, prompt: str, answer: str, *between: tuple[str, Any]) -> None:
         await self.fire("UserPromptSubmit", prompt=prompt)
@@ -92,7 +92,7 @@ async def test_hooks_and_an_import_store_the_same_turns_of_real_sessions(
     options = {"path": str(node.services.workspace.root), "harness": harness}
     for event in replay_interactive(harness, tmp_path):
         if event["hook_event_name"] in EVENTS[harness]:
-            await trio.to_thread.run_sync(hook.handle, event, options)
+            await run_hook(event, options)
     hooked = await turns(node)
     said = Counter(each["content"] for each in hooked if each["who"] == "user")
     answers = "\n".join(each["content"] for each in hooked if each["who"] == "assistant")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import shutil
 from collections.abc import Iterator
@@ -30,7 +31,9 @@ def check_hooks(workspace: Workspace) -> Iterator[CheckResult]:
     for harness, (_, folder, name) in HARNESSES.items():
         files = [default_settings(harness), Path.cwd() / folder / name]
         files += [Path.cwd() / folder / "settings.local.json"] * (harness == "claude-code")
-        for file in dict.fromkeys(files):
+        # Under `sudo -u`, the current folder is often one that the node's user cannot enter.
+        reachable = filter(os.path.exists, dict.fromkeys(files))
+        for file in reachable:
             try:
                 result = _check(harness, HookSettings(file), workspace)
             except Failure as error:

@@ -89,6 +89,8 @@ class Node:
         self.token = token
         self.restart_notice: str | None = None
         """Set for the node of a workspace if its version is not the installed one."""
+        self.missing_workspace: Path | None = None
+        """Set if the default port is tried without a token, because this folder does not exist."""
         self._unreachable = unreachable
         try:
             trust = _trust(urls, certificate)
@@ -239,6 +241,12 @@ class Node:
         """The response, unless it is a refusal, which is raised as Failure."""
         if response.status_code < 400:
             return response
+        if response.status_code == httpx.codes.UNAUTHORIZED and self.missing_workspace:
+            raise Failure(
+                f"there is no workspace at {self.missing_workspace}, and the node at {self.url} "
+                "requires authentication: run the command as that node's user with --path, or pass "
+                "a token with --token or MNEMESH_TOKEN"
+            )
         kind = NodeBusy if response.status_code in BUSY else Failure
         raise kind(error_text(response) + self._version_hint(response))
 
@@ -366,10 +374,14 @@ def open_node(
     is_named = path or os.environ.get("MNEMESH_WORKSPACE") or exists(workspace.root)
     if not address and published is None and is_named:
         raise Failure(_not_running_text(workspace), unreachable)
+    is_guessed = not (address or published)
     address = base_urls(address or published or DEFAULT_URL)
     read_credential = None if token else partial(_credential_for, workspace, address)
     if address != published:
-        return Node(address, token, unreachable=unreachable, read_credential=read_credential)
+        node = Node(address, token, unreachable=unreachable, read_credential=read_credential)
+        if is_guessed and token is None:
+            node.missing_workspace = workspace.root
+        return node
     node = Node(
         address,
         token or _read_daemon_file(workspace, workspace.credential),

@@ -121,3 +121,19 @@ def test_a_new_credential_replaces_no_given_token_and_goes_to_no_former_address(
     with pytest.raises(Failure, match="malformed token"):
         node.get("/api/status")
     assert sent == [token or "secret"]
+
+
+@pytest.mark.parametrize(
+    ("token", "expected"),
+    [(None, "no workspace at .* as that node's user with --path"), ("mine", "malformed token")],
+)
+def test_a_refusal_at_the_default_port_names_the_missing_workspace(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, token: str | None, expected: str
+) -> None:
+    """This is what root gets beside a node that runs as a service."""
+    monkeypatch.setenv("HOME", str(tmp_path))
+    for name in ("MNEMESH_WORKSPACE", "MNEMESH_URL", "MNEMESH_TOKEN"):
+        monkeypatch.delenv(name, raising=False)
+    accept_only(monkeypatch, "secret")
+    with pytest.raises(Failure, match=expected):
+        node_api.open_node(None, None, token).get("/api/status")

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import pwd
 import shlex
 import subprocess
 import tomllib
@@ -92,6 +94,19 @@ def test_doctor_gives_the_command_that_updates_an_earlier_installation(
     assert hooks(*shlex.split(found.todo.split("`")[1])[2:]).exit_code == 0
     (found,) = check_hooks(Workspace(home))
     assert found.todo == APPROVE
+
+
+def test_doctor_looks_for_no_hooks_in_a_folder_that_it_cannot_enter(home: Path) -> None:
+    workspace = Workspace(home / "node")
+    user = os.geteuid()
+    home.chmod(0)
+    os.seteuid(user or pwd.getpwnam("nobody").pw_uid)  # root can enter any folder
+    try:
+        found = list(check_hooks(workspace))
+    finally:
+        os.seteuid(user)
+        home.chmod(0o700)
+    assert found == []
 
 
 def test_doctor_says_what_to_do_until_codex_runs_the_hooks(home: Path) -> None:

@@ -219,10 +219,12 @@ class Application:
         if origin is None:
             return None
         network = self._network
-        scheme = "https" if network.tls.certificate else "http"
+        schemes = ["https" if network.tls.certificate else "http"]
+        if network.behind_proxy:
+            schemes.append("https")  # the browser loads the page from the proxy
         own = [f"localhost:{self._port}", f"127.0.0.1:{self._port}"]
         own += [host for host in headers.getlist("host") if self._host_allowed(host)]
-        is_own = any(origin == f"{scheme}://{host}" for host in own)
+        is_own = any(origin == f"{scheme}://{host}" for scheme in schemes for host in own)
         return origin if is_own or origin in network.origins else None
 
 

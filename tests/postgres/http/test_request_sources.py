@@ -118,6 +118,23 @@ async def test_own_and_configured_pages_may_read_the_answer(edge: Edge, origin: 
     assert (answer.status_code, answer.headers["access-control-allow-origin"]) == (200, origin)
 
 
+@pytest.mark.parametrize(
+    ("host", "origin", "status"),
+    [
+        ("memory.example.org", "https://memory.example.org", 200),
+        ("memory.example.org:8443", "https://memory.example.org:8443", 200),
+        ("memory.example.org", "https://memory.example.org:8443", 403),
+        ("memory.example.org", "https://other.example.org", 403),
+    ],
+)
+async def test_the_page_works_behind_a_proxy_that_terminates_tls(
+    edge: Edge, host: str, origin: str, status: int
+) -> None:
+    edge.configure(network={"host": "memory.example.org", "behind_proxy": True})
+    answer = await edge.get("/api/memories", headers={"Host": host, "Origin": origin})
+    assert answer.status_code == status
+
+
 async def test_a_configured_page_may_make_conditional_requests_and_resume(edge: Edge) -> None:
     edge.configure(network={"origins": [LISTED]})
     asked = {"Origin": LISTED, "Access-Control-Request-Method": "POST"}

@@ -86,7 +86,7 @@ class Cluster:
         self.values: dict[str, Any] = {name: secrets.token_hex(16) for name in passwords} | {
             "ADDRESS": HOST,
             "NETWORK": f"{HOST}/32",
-            "PUBLIC_HOST": HOST,
+            "PUBLIC_URLS": example_values()["PUBLIC_URLS"],
             "ETCD_DATA": root / "etcd",
             "ETCD_PORT": etcd,
             "ETCD_PEER_PORT": peer,

@@ -7,10 +7,11 @@ auth:
   mode: team
 
 network:
-  host: "${PUBLIC_HOST}"
+  host: "${ADDRESS}"
   bind: "${ADDRESS}"
   port: ${HTTP_PORT}
   behind_proxy: true
+  origins: [${PUBLIC_URLS}]
 
 agent_port:
   listen: "${ADDRESS}:${AGENT_PORT}"

@@ -24,6 +24,8 @@ from storage.postgres.data_folder import SERVER_ENV
 from storage.postgres.install import find_programs
 
 TICK_S: Final = 0.5
+CONNECT_S: Final = 15
+"""How long pg_dump waits for one host. Without a limit, a lost machine delays it for minutes."""
 OWN_OBJECTS: Final = (
     *("--no-owner", "--no-privileges", "--no-comments", "--no-security-labels", "--no-tablespaces"),
     *("--no-publications", "--no-subscriptions", "--no-blobs", "--extension=vector"),
@@ -112,10 +114,10 @@ def connection_options(target: Target) -> tuple[str, dict[str, str]]:
     user, _, password = login.partition(":")
     query = dict(parse_qsl(parts.query))
     secret = query.pop("password", "") or unquote(password)
+    # libpq would take the first host that answers, but only the primary has the snapshot.
+    query["target_session_attrs"] = "read-write"
     # libpq needs the `//` even without a host, and does not decode `+` as a space.
-    address = f"{parts.scheme}://{user}{at}{hosts}{parts.path}"
-    if query:
-        address += f"?{urlencode(query, quote_via=quote)}"
+    address = f"{parts.scheme}://{user}{at}{hosts}{parts.path}?{urlencode(query, quote_via=quote)}"
     return f"--dbname={address}", {"PGPASSWORD": secret} if secret else {}
 
 
@@ -152,9 +154,10 @@ def _joined(reasons: Sequence[str]) -> str:
 
 def _settings() -> dict[str, str]:
     """Variables of libpq, such as PGSSLROOTCERT and PGPASSFILE, and where it finds its files."""
-    return {
+    given = {
         name: value for name, value in os.environ.items() if name.startswith("PG") or name == "HOME"
     }
+    return {"PGCONNECT_TIMEOUT": str(CONNECT_S), **given}
 
 
 def _programs(tool: str, *, external: bool) -> list[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import re
 import shutil
 import signal
 import threading
@@ -64,7 +65,7 @@ def writing(node: Node) -> Iterator[Writer]:
 
 def use_servers(node: Node, *servers: PostgresServer) -> None:
     hosts = ",".join(each.address for each in servers)
-    dsn = f"postgresql://mnemesh@{hosts}/mnemesh?target_session_attrs=read-write"
+    dsn = f"postgresql://mnemesh@{hosts}/mnemesh"
     file = node.workspace / "agent.yaml"
     node.write_raw(f"{file.read_text(encoding='utf-8')}\ndatabase: {{dsn: '{dsn}'}}\n")
 
@@ -115,6 +116,15 @@ def test_writes_go_on_at_the_new_primary_and_none_is_lost() -> None:
         kept = first.sql("SELECT encode(id, 'hex')::uuid FROM memories")
         assert set(writer.stored) <= set(kept)
         assert "database_went_back" not in problems(node)
+
+
+def test_a_backup_dumps_the_primary_although_a_replica_is_listed_first() -> None:
+    with readable_folder() as folder, programs("1") as (node,):
+        primary = make_server(folder / "primary")
+        use_servers(node, primary.copy("replica"), primary)
+        node.start()
+        node.api.remember("default", None, "The kettle whistles.")
+        assert re.search(r"^memories +1$", say(node, "backup", str(folder / "backup")), re.M)
 
 
 def test_deletions_that_a_failover_lost_are_applied_again_before_anything_is_served() -> None:

@@ -81,7 +81,8 @@ def test_a_password_is_no_argument(address: str) -> None:
     ],
 )
 def test_an_address_keeps_the_form_that_libpq_reads(address: str) -> None:
-    assert dump.connection_options(address) == (f"--dbname={address}", {})
+    primary = f"{'&' if '?' in address else '?'}target_session_attrs=read-write"
+    assert dump.connection_options(address) == (f"--dbname={address}{primary}", {})
 
 
 def test_the_error_of_the_tool_on_path_is_named_too(

@@ -96,6 +96,7 @@ class EraseRequest:
     not_found: int = 0  # of `memories`: unknown here, and not listed for another node
     group: str | None = None  # the same for all erasures that answer one person's request
     subject_request: int | None = None  # the number of that request, if it is registered
+    answer_due: datetime | None = None  # when the answer to that request is due
     dry_run: bool = False  # only count
     assert_absent: bool = False  # for an unknown scope, sign its absence instead of NotFound
 
@@ -439,7 +440,7 @@ async def _insert_intent(
             role=Role.ORIGIN.value,
             basis=request.basis,
             requested_at=min(request.requested_at or now, now),  # a date may be ahead of UTC
-            due_by=(request.requested_at or now) + timedelta(milliseconds=ctx.settings.due_ms),
+            due_by=_due_by(ctx, request, now),
             started_at=now,
             config=ctx.run_settings() | await _request_details(tx, ctx, request) | group,
             intent_seq=seq,
@@ -461,6 +462,15 @@ async def _insert_intent(
     if row is not None:
         await issue.send_fence(tx, ctx, row, sorted(nodes))
     return True
+
+
+def _due_by(ctx: ErasureContext, request: EraseRequest, now: datetime) -> datetime:
+    """`erasure.due` after the request, but no later than its answer: a month may have 28 days."""
+    requested_at = request.requested_at or now
+    due_by = requested_at + timedelta(milliseconds=ctx.settings.due_ms)
+    if request.answer_due is not None and request.answer_due > requested_at:
+        return min(due_by, request.answer_due)
+    return due_by
 
 
 async def _request_details(tx: Tx, ctx: ErasureContext, request: EraseRequest) -> dict[str, object]:

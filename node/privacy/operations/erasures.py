@@ -378,6 +378,7 @@ async def read_request(call: Call, given: RequestInput, scope: Scope) -> EraseRe
         requested_at=given.request_date or asked.received_at,
         group=f"request {asked.number} of {iso_time(asked.received_at)}",
         subject_request=asked.number,
+        answer_due=asked.due_at,
     )
 
 

@@ -66,6 +66,20 @@ async def test_a_request_is_received_on_a_date_that_has_begun_only_east_of_utc(e
     assert (await add(edge, received="2026-08-02"))["received_at"] == "2026-08-02T00:00:00.000Z"
 
 
+@pytest.mark.parametrize(
+    ("received", "due"), [("2026-02-01", "2026-03-01"), ("2026-07-01", "2026-07-31")]
+)
+async def test_an_erasure_is_never_due_after_the_answer(
+    edge: Edge, received: str, due: str
+) -> None:
+    row = await edge.world.store(await edge.world.agent("bob"), "Ann moved to Bremen")
+    await add(edge, "gdpr-17-1-b", received=received)
+    await change(edge, 1, identity_checked=True)
+    erase = {"memories": [id_text(row.id)], "subject_request": 1}
+    started = (await edge.post("/api/erasures/selection", erase)).json()["erasure_id"]
+    assert (await edge.get(f"/api/erasures/{started}")).json()["due_by"][:10] == due
+
+
 async def test_an_erasure_for_a_request_takes_its_basis_and_is_listed(edge: Edge) -> None:
     row = await edge.world.store(await edge.world.agent("bob"), "Ann moved to Bremen")
     await add(edge, "gdpr-17-1-b", received="2026-07-30")

@@ -96,8 +96,22 @@ class Shards:
     ) -> AsyncIterator[tuple[asyncpg.Connection, Home]]:
         async with self._pool.acquire() as connection, connection.transaction():
             await connection.execute(lock, user_id)
-            row = await connection.fetchrow(READ_HOME, user_id)
-            yield connection, Home(*row) if row else Home(choose(user_id, self._original))
+            yield connection, await self._home(connection, user_id)
+
+    async def _home(self, database: asyncpg.Pool | asyncpg.Connection, user_id: str) -> Home:
+        row = await database.fetchrow(READ_HOME, user_id)
+        return Home(*row) if row else Home(choose(user_id, self._original))
+
+    async def _await_nodes(self, user_id: str) -> None:
+        """Wait until the user's nodes answer. Raises NodeUnavailable.
+
+        A lock takes a connection of the pool. If the users of a node that is down waited with
+        their locks, no connection would be left for the users of the other nodes.
+        """
+        home = await self._home(self._pool, user_id)
+        await self._agents[home.node].ping()
+        if home.moving_to is not None:
+            await self._agents[home.moving_to].ping()
 
     @asynccontextmanager
     async def _settled(
@@ -105,6 +119,7 @@ class Shards:
     ) -> AsyncIterator[tuple[asyncpg.Connection, str]]:
         """Lock a user once their move, if there is one, has ended."""
         while True:
+            await self._await_nodes(user_id)
             async with self._locked(user_id, lock) as (connection, home):
                 if home.moving_to is None:
                     yield connection, home.node

@@ -378,6 +378,26 @@ def test_a_node_that_is_down_stops_only_its_users_and_erases_later(server, nodes
     assert stored(server, served).keys() == {"b"}
 
 
+def test_the_users_of_a_node_that_is_down_leave_the_pool_to_the_others(server, nodes, guide):
+    def ask(app, user_id):
+        return asyncio.create_task(guide.chat(app.shards, user_id, "chat", "Are returns free?"))
+
+    async def main():
+        async with application(server, nodes) as app:
+            nodes["a"].kill()
+            crowd = range(app.pool.get_max_size())
+            waiting = [ask(app, user_on("a", f"crowd-{number}")) for number in crowd]
+            try:
+                assert await ask(app, user_on("b", "unhindered")) == GENERAL
+                assert not any(each.done() for each in waiting)
+            finally:
+                failures = await asyncio.gather(*waiting, return_exceptions=True)
+                await asyncio.to_thread(nodes["a"].start)
+            assert {type(each) for each in failures} == {NodeUnavailable}
+
+    asyncio.run(main())
+
+
 def test_the_summary_of_an_erasure_says_what_the_users_node_deleted(server, nodes, guide):
     user_id = user_on("b", "elsewhere")
 

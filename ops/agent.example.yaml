@@ -166,7 +166,8 @@ erasure:                            # An erasure deletes data on every node and 
                                     # `mnemesh init` writes `auto`.
   max_offline: 30d                  # [hot] When an erasure closes without the answer of a peer, its evidence gives that
                                     # peer this much more time (at least 1d). The node never revokes the peer by itself.
-  due: 30d                          # [hot] An erasure is due to be complete within this time (1d to 90d).
+  due: 30d                          # [hot] An erasure is due within this time (1d to 90d), or with the answer to its
+                                    # request if sooner.
   keep_names: 1y                    # [hot] The node's list of erasures keeps the erased names for this long (0d to
                                     # 10y).
   content_suppression: 0s           # [hot] The node refuses to store an erased text again for this long (0d to 10y).
@@ -211,7 +212,7 @@ auth:                               # The node authenticates its callers and lim
     agents: {window: 1m, max: 6000} # A caller may make `max` requests that create, change, retire or remove an agent in
                                     # each `window`.
     admin: {window: 1m, max: 10}    # A caller may make `max` administrative requests in each `window`, such as reloads,
-                                    # audits and changes of projects or tokens.
+                                    # audits, holds, restrictions, users' exports, and changes of projects or tokens.
 
 agents:                             # [hot] You can declare agents in this file instead of adding them with commands.
   roster: []                        # The node creates or updates these agents at each start and reload. An entry has

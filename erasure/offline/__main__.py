@@ -90,8 +90,12 @@ def main(arguments: Sequence[str] | None = None, command: str | None = None) -> 
             f"Error: {error.name} is not installed: pip install cryptography rfc8785\n"
         )
         sys.exit(Verdict.MALFORMED)
+    trust = options["trust"]
+    # The report begins by calling the evidence malformed, which would mislead a person.
+    if not as_json and trust is not None and not os.path.isfile(trust):  # noqa: PTH113
+        parser.error(escaped(f"the trust file {trust} is not a readable file"))
     verdict = most_severe([report.verdict for report in reports])
-    caveats = [ENCLOSED_KEYS] if options["trust"] is None else []
+    caveats = [ENCLOSED_KEYS] if trust is None else []
     if as_json:
         print(escaped(json.dumps(_as_json(reports, verdict, caveats), separators=(",", ":"))))
     else:

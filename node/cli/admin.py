@@ -197,7 +197,8 @@ def token_list(answer: Answer) -> None:
 def token_revoke(answer: Answer) -> None:
     """Revoke a token by its id. Connections that use it are closed within 5 seconds.
 
-    To revoke all tokens at once, delete `.daemon/auth-secret` in the workspace.
+    To revoke all tokens at once, delete `.daemon/auth-secret` in the workspace. With a cluster
+    key, write 32 random bytes to that file on the active node instead.
 
     \b
     Example:

@@ -242,12 +242,12 @@ class Node:
         if response.status_code < 400:
             return response
         if response.status_code == httpx.codes.UNAUTHORIZED and self.missing_workspace:
-            raise Failure(
+            raise NotAdmitted(
                 f"there is no workspace at {self.missing_workspace}, and the node at {self.url} "
                 "requires authentication: run the command as that node's user with --path, or pass "
                 "a token with --token or MNEMESH_TOKEN"
             )
-        kind = NodeBusy if response.status_code in BUSY else Failure
+        kind = _FAILURES.get(response.status_code, Failure)
         raise kind(error_text(response) + self._version_hint(response))
 
     def _version_hint(self, response: httpx.Response) -> str:
@@ -301,6 +301,17 @@ class NodeBusy(Failure):
     """The node is starting, stopping or over a limit (429, 503); the request can be repeated."""
 
 
+class NotAdmitted(Failure):
+    """The node answers, but the request has no credential that allows it (401, 403)."""
+
+
+_FAILURES: Final[Mapping[int, type[Failure]]] = {
+    **dict.fromkeys(BUSY, NodeBusy),
+    httpx.codes.UNAUTHORIZED: NotAdmitted,
+    httpx.codes.FORBIDDEN: NotAdmitted,
+}
+
+
 def is_away(error: Failure) -> bool:
     """Whether the node is unreachable or busy, as it is while it restarts."""
     return error.code == UNREACHABLE or isinstance(error, NodeBusy)
@@ -331,6 +342,8 @@ def error_text(response: httpx.Response) -> str:
     context = click.get_current_context(silent=True)
     if text == "memory not found" and context and context.params.get("agent", "") is None:
         text += " (for another agent's memory, use --agent NAME; for a user's, --user ID)"
+    if text == "agent_id is required":
+        text += " (name the agent with --agent)"
     if problem.get("requestId"):
         text += f" (request {problem['requestId']}, see the node's log)"
     return text

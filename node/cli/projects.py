@@ -129,7 +129,7 @@ def project_admit(
         domain=domain,
     )
     write_document(json.dumps(answer["invitation"]), output, force=force)
-    if not answer["invitation"]["addresses"]:
+    if not answer["invitation"]["addresses"] and not address:
         click.echo(
             "warning: no member listens for peers, so the new node must: set gossip.listen in its "
             "agent.yaml and admit it with --address",

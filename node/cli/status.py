@@ -25,7 +25,7 @@ from node.cli.command_group import (
 )
 from node.cli.command_help import Command
 from node.cli.members import call_despite_outdated, outdated_option, summary
-from node.cli.node_api import WARNED, Api, Node, await_ready, open_node, with_node
+from node.cli.node_api import WARNED, Api, Node, NotAdmitted, await_ready, open_node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import age, print_json, print_pairs, safe
 from node.embed.catalog import label_of
@@ -91,10 +91,7 @@ def _status_of(node: Node) -> dict[str, Any]:
     answer: dict[str, Any] = node.call(Api.status)
     if node.restart_notice is not None:
         text, _, todo = node.restart_notice.partition(": ")
-        problem = {"code": "other_version", "text": text, "todo": todo}
-        answer["problems"].insert(
-            0, problem | dict.fromkeys(("since", "peer", "project", "erasure"))
-        )
+        answer["problems"].insert(0, _own_problem("other_version", text, todo))
     return answer
 
 
@@ -262,12 +259,19 @@ def _reported_problems(path: str | None, workspace: Workspace) -> list[dict[str,
     """The problems that the running node reports; a `not_ready` one if it does not answer."""
     try:
         answer = _status_of(open_node(path, None, None))
+    except NotAdmitted:
+        text = "the node answers, but lists its problems only to an operator or an admin"
+        return [_own_problem("status", text, "put a token with such a role into MNEMESH_TOKEN")]
     except Failure as error:
         text = f"the node is not responding: {error.format_message()}"
-        todo = f"see the newest file in {workspace.logs}"
-        named = {"peer": None, "project": None, "erasure": None}
-        return [{"code": "not_ready", "text": text, "todo": todo, **named}]
+        return [_own_problem("not_ready", text, f"see the newest file in {workspace.logs}")]
     return [*answer["problems"], *answer.get("warnings", ())]
+
+
+def _own_problem(code: str, text: str, todo: str) -> dict[str, Any]:
+    """A problem that the command has found, in the form of those that a node reports."""
+    about = dict.fromkeys(("since", "peer", "project", "erasure"))
+    return {"code": code, "text": text, "todo": todo, **about}
 
 
 @click.group("node", cls=CommandGroup)

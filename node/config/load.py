@@ -210,8 +210,7 @@ class Config(Section):
             )
         if self.auth.mode == "local" and self.agent_port.reachable:
             raise _refused(
-                "agent_port.listen: auth.mode local would leave it open to everyone; set team or "
-                "hybrid"
+                "agent_port.listen: auth.mode local serves only this machine; set team or hybrid"
             )
         return self
 

@@ -259,7 +259,7 @@ class ErasureSection(Section):
     # When an erasure closes without the answer of a peer, its evidence gives that peer this much
     # more time (at least 1d). The node never revokes the peer by itself.
     max_offline: Hot[Duration] = 30 * DAY_MS
-    # An erasure is due to be complete within this time (1d to 90d).
+    # An erasure is due within this time (1d to 90d), or with the answer to its request if sooner.
     due: Hot[Duration] = 30 * DAY_MS
     # The node's list of erasures keeps the erased names for this long (0d to 10y).
     keep_names: Hot[Duration] = YEAR_MS
@@ -343,8 +343,8 @@ class RateLimits(Section):
     # A caller may make `max` requests that create, change, retire or remove an agent in each
     # `window`.
     agents: RateLimit = RateLimit(max=6_000)
-    # A caller may make `max` administrative requests in each `window`, such as reloads, audits and
-    # changes of projects or tokens.
+    # A caller may make `max` administrative requests in each `window`, such as reloads, audits,
+    # holds, restrictions, users' exports, and changes of projects or tokens.
     admin: RateLimit = RateLimit(max=10)
 
     @model_validator(mode="before")

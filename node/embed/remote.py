@@ -317,6 +317,10 @@ def _error_of(response: httpx.Response, body: bytes) -> Exception:
         return _RetryableFailure(f"answered {status}", retry_after(response), status)
     if status in (401, 403):
         return EmbeddingFailed("the embedding server refused the API key")
+    if status == 404:
+        return EmbeddingFailed(
+            "the embedding server answered 404; check embedding.base_url and embedding.model"
+        )
     if status == 407:
         return EmbeddingFailed("embedding.proxy needs credentials: http://USER:PASSWORD@HOST:PORT")
     return EmbeddingFailed(f"the embedding server answered {status}")

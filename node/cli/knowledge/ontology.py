@@ -374,6 +374,8 @@ def extract(
         return
     table(("operation", "text"), [(one["operation"], one["quote"]) for one in answer["items"]])
     click.echo(f"{_done(not propose, propose)}  {len(answer['items'])} operations")
+    if answer["items"] and not propose:
+        click.echo("Nothing was saved; add --propose to save these as proposals.", err=True)
     if use_model and (kept := answer["textCount"] - answer["modelTextCount"]):
         click.echo(f"{kept} texts may not be sent to the model; the rules read them", err=True)
 

@@ -87,7 +87,9 @@ async def _search(
     matching = set(spellings)
     for table in tables:
         matching.update(await user_scopes.ids_containing(tx, table, text, owner_id, limit))
-    shortest = sorted(matching, key=lambda user_id: (len(user_id), user_id))[:limit]
+    # The exact id comes first, since another spelling of it may be another person.
+    ranked = sorted(matching, key=lambda user_id: (user_id != text, len(user_id), user_id))
+    shortest = ranked[:limit]
     found: dict[str, _RowCounts] = {user_id: defaultdict(Counter) for user_id in shortest}
     for table in tables:
         for rows in await user_scopes.rows_by_agent(tx, table, shortest, owner_id):

@@ -10,6 +10,7 @@ import pytest
 from gossip.cores.liveness import LivenessTick, Unreachable
 from gossip.cores.moment import Moment
 from node.monitoring.mesh_problems import FIRST_CONTACT
+from ops.mesh.nodes import free_port
 from tests.support.commands import run
 from tests.support.memory import other_identity
 from tests.support.onnx_models import write_encoder
@@ -70,6 +71,18 @@ async def test_earlier_memories_are_shared_only_on_request(served):
     await run(served, "erase", "project", "team", "--yes")
     left = await served.world.rows("SELECT FROM memory_history WHERE new_content LIKE '%Fridays'")
     assert left == []
+
+
+@pytest.mark.parametrize("has_address", [False, True])
+async def test_admit_warns_only_if_neither_node_listens(served, tmp_path, monkeypatch, has_address):
+    monkeypatch.setattr(served.services.projects, "_address", lambda: "")  # it does not listen
+    address = ("--address", f"127.0.0.1:{free_port()}") if has_address else ()
+    await run(served, "project", "create", "team")
+    other = other_identity(tmp_path / "laptop").node()
+    certificate = tmp_path / "laptop.pem"
+    certificate.write_text(ssl.DER_cert_to_PEM_cert(other.certificate_der))
+    admitted = await run(served, "project", "admit", "team", str(certificate), *address)
+    assert (admitted.exit_code, "no member listens" in admitted.stderr) == (0, not address)
 
 
 async def test_status_shows_a_closed_laptop_and_exits_with_0(served):

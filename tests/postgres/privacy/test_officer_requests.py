@@ -41,6 +41,19 @@ async def explained(shop: Edge, erasure_id: str) -> Any:
     return review["erasures"][0]["certificate"]
 
 
+async def test_the_exact_id_is_found_before_its_other_spellings(shop: Edge) -> None:
+    for user_id in ("Marta", "marta"):
+        await remember(shop, user_id, "Likes tea")
+    for typed, other in (("marta", "Marta"), ("Marta", "marta")):
+        answer = await ok(shop, "/api/users/find", {"contains": typed})
+        assert [one["user_id"] for one in answer["users"]] == [typed, other]
+
+
+async def test_an_officer_who_names_no_agent_is_told_the_option(shop: Edge) -> None:
+    result = await run(shop, "user", "report", ANN, "--token", shop.token("officer"))
+    assert "agent_id is required (name the agent with --agent)" in result.output
+
+
 async def test_an_officer_finds_agents_and_users_but_cannot_recall(shop: Edge) -> None:
     async def found(text: str, scope: Any = "all") -> dict[str, list[str]]:
         token = shop.token("officer", scope)

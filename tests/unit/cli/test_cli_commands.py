@@ -189,6 +189,13 @@ def test_verify_works_anywhere_and_ends_with_the_verifiers_code(tmp_path: Path) 
     assert json.loads(answer.stdout)["result"] == "malformed"
 
 
+def test_verify_blames_a_missing_trust_file_and_not_the_evidence(tmp_path: Path) -> None:
+    (tmp_path / "c.json").write_text("{}")
+    result = run("verify", str(tmp_path / "c.json"), "--trust", "missing.json")
+    assert (result.exit_code, result.stdout) == (4, "")
+    assert "the trust file missing.json is not a readable file" in result.stderr
+
+
 def test_nothing_that_a_memory_holds_steers_the_terminal() -> None:
     assert safe("a\x1b[2Jb\r\nc\x07") == "a\ufffd[2Jb\ufffd\nc\ufffd"
 

@@ -7,10 +7,12 @@ from pathlib import Path
 
 import httpx
 import pytest
+from click.testing import CliRunner
 
 from mnemesh import hook
 from node.cli import node_api
 from node.cli.command_group import Failure
+from node.cli.main import cli
 from node.process.workspace import Workspace
 
 PUBLISHED = "http://127.0.0.1:3999"
@@ -137,3 +139,13 @@ def test_a_refusal_at_the_default_port_names_the_missing_workspace(
     accept_only(monkeypatch, "secret")
     with pytest.raises(Failure, match=expected):
         node_api.open_node(None, None, token).get("/api/status")
+
+
+def test_doctor_does_not_call_a_node_broken_that_only_wants_a_token(
+    workspace: Workspace, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A node with `auth.mode: team` refuses its local credential."""
+    accept_only(monkeypatch, "a token")
+    result = CliRunner().invoke(cli, ["doctor", "--path", str(workspace.root)])
+    assert "warning  status         the node answers, but lists its problems only" in result.stdout
+    assert "not_ready" not in result.stdout

@@ -340,6 +340,11 @@ async def test_remote_does_not_repeat_a_refusal_nor_its_text(status: int) -> Non
     assert "secret" not in str(caught.value)
 
 
+async def test_remote_names_the_settings_that_cause_a_404() -> None:
+    with pytest.raises(EmbeddingFailed, match=r"embedding\.base_url and embedding\.model"):
+        await ask(lambda _: httpx.Response(404), ["a"])
+
+
 @pytest.mark.parametrize(
     "body",
     [

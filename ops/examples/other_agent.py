@@ -1,7 +1,7 @@
 """A third-party agent uses a node over A2A (Agent2Agent): `python -m ops.examples.other_agent`.
 
 The client of the A2A SDK (`pip install a2a-sdk httpx`) needs nothing of mnemesh but an address and
-a token.
+a token, which this program reads from MNEMESH_URL and MNEMESH_TOKEN.
 """
 
 from __future__ import annotations

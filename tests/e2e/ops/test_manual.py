@@ -45,7 +45,14 @@ FRAMEWORKS: Final = [
 ]
 """The guides that tests/frameworks runs."""
 OTHERS: Final = {page for page in MANUAL if page.stem not in FRAMEWORKS}
-PAGES: Final = [*FIRST, *sorted(OTHERS - set(FIRST))]
+INDEX: Final = ROOT / "docs/README.md"
+LISTED: Final = [
+    INDEX.parent / link for link in re.findall(r"\]\((\S+\.md)\)", INDEX.read_text("utf-8"))
+]
+PAGES: Final = [
+    *dict.fromkeys([*FIRST, *(page for page in LISTED if page in OTHERS), *sorted(OTHERS)])
+]
+"""In the order of the index, as a reader meets them."""
 BLOCK_S: Final = 90.0
 END: Final = "<end of the block>"
 SETUP: Final = """\

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 import sys
 from pathlib import Path
@@ -10,6 +11,7 @@ from string import Template
 import pytest
 import yaml
 
+from node.config.load import load_config
 from ops.cluster.cluster_run import longest_gap
 from ops.cluster.deployment import FILES, example_values, render
 from ops.cluster.faults import FAULTS, Outage, plan
@@ -29,6 +31,14 @@ def test_replication_is_strict_and_readers_outlast_a_failover() -> None:
     readers = yaml.safe_load(render("agent.yaml", example_values()))["readers"]
     assert (patroni["synchronous_mode"], patroni["synchronous_mode_strict"]) == (True, True)
     assert int(readers["lease"].removesuffix("s")) > patroni["ttl"] + patroni["loop_wait"]
+
+
+def test_the_nodes_accept_the_addresses_that_the_guide_gives_to_clients(tmp_path: Path) -> None:
+    guide = (FILES.parents[1] / "docs/guides/operators/high-availability.md").read_text("utf-8")
+    (urls,) = re.findall(r"export MNEMESH_URL=(\S+)", guide)
+    (tmp_path / "agent.yaml").write_text(render("agent.yaml", example_values()))
+    (tmp_path / "agent.yaml").chmod(0o600)
+    assert load_config(tmp_path, {}).config.network.origins == tuple(urls.split(","))
 
 
 def test_twenty_faults_include_every_kind_in_the_order_of_their_seed() -> None:

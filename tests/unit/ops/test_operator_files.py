@@ -13,7 +13,10 @@ from typing import Any
 
 import pytest
 import yaml
+from click.testing import CliRunner
 
+from node.cli.main import cli
+from node.config.load import load_config
 from node.version import VERSION
 from ops.tooling import reference
 from tests.support.documents import code_of, unknown_commands, unknown_keys, unknown_metrics
@@ -108,6 +111,14 @@ def test_a_unit_of_a_cluster_reloads_its_own_process_without_a_token(name: str) 
     reset, command = re.findall(r"^ExecReload=(.*)", (OPS / "ha" / name).read_text("utf-8"), re.M)
     assert reset == ""
     assert "kill -HUP ${MAINPID}" in command
+
+
+def test_the_guide_gives_a_container_settings_with_which_it_starts(tmp_path: Path) -> None:
+    guide = (ROOT / "docs/guides/operators/run.md").read_text("utf-8")
+    assert CliRunner().invoke(cli, ["init", "--path", str(tmp_path)]).exit_code == 0
+    for script in re.findall(r"^docker run .* sh -c '(.*)'$", guide, re.M):
+        assert tool("sh", "-c", script, folder=tmp_path).returncode == 0
+    assert load_config(tmp_path, {}).config.agent_port.reachable
 
 
 def test_the_backup_unit_gets_the_variables_of_the_node() -> None:

@@ -23,7 +23,7 @@ if __name__ == "__main__":
 
 from mnemesh.assistants import autostart
 from mnemesh.assistants.forgetting import speaks_of_forgetting
-from mnemesh.assistants.http import request
+from mnemesh.assistants.http import loopback_url, request
 from mnemesh.assistants.live_transcript import prompter
 from mnemesh.assistants.progress import Progress
 from mnemesh.assistants.repository import off_marker, repository
@@ -304,7 +304,10 @@ def ask_workspace(workspace: str, body: dict[str, Any], deadline: float) -> dict
     if not os.path.exists(os.path.join(daemon, "http")):
         return {"error": "the node is starting"}
     url = read("http")
-    token = os.environ.get("MNEMESH_TOKEN") or read("credential")
+    token = os.environ.get("MNEMESH_TOKEN")
+    if not token:
+        url = loopback_url(daemon) or url
+        token = read("credential")
     certificate = read("http.crt") if url.startswith("https:") else None
     return request_any_release(url, "/api/context", body, deadline, token, certificate)
 

@@ -19,9 +19,9 @@ agent:                              # [cold] Every node has one agent of its own
 network:                            # [cold] The node serves its HTTP API and its web page at one address.
   mode: localhost                   # The HTTP API binds 127.0.0.1 in the mode `localhost`, and 0.0.0.0 in the mode
                                     # `tailscale`.
-  host: 127.0.0.1                   # Clients on this machine connect to this address when the HTTP API binds more than
-                                    # loopback. Set it to the DNS name that other clients use, since the node refuses
-                                    # names it does not know.
+  host: 127.0.0.1                   # Set this to the DNS name that clients use, since the node refuses names it does
+                                    # not know. Commands with a token also use it when the HTTP API binds more than
+                                    # loopback.
   bind: null                        # The HTTP API binds this address. With null, `network.mode` chooses the address.
   port: 3850                        # The HTTP API listens on this TCP port, or on any free port if the value is 0.
   tls:                              # An address other than loopback needs HTTPS, unless `network.behind_proxy` is true.

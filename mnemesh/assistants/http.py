@@ -12,6 +12,20 @@ if TYPE_CHECKING:
     from typing import Any
 
 
+def loopback_url(daemon: str) -> str | None:
+    """The address on loopback of the node with this `.daemon` folder, if it has one.
+
+    A node accepts its local credential only there, but the address that it publishes has the name
+    in `network.host`, which usually leads to another interface.
+    """
+    try:
+        with open(os.path.join(daemon, "http.bound"), encoding="ascii") as file:
+            url = file.read().strip()
+    except FileNotFoundError:  # the node is of an earlier release, or has just stopped
+        return None
+    return url if url.partition("://")[2].startswith(("127.", "[::1]")) else None
+
+
 def request(
     url: str,
     path: str,

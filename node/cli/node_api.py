@@ -22,6 +22,7 @@ from urllib.parse import quote
 import click
 import httpx
 
+from mnemesh.assistants.http import loopback_url
 from mnemesh.generated.blocking_operations import BlockingApi
 from mnemesh.generated.routes import ROUTES
 from mnemesh.versions import UNNUMBERED, is_older, restart_notice
@@ -375,7 +376,7 @@ def open_node(
 
     Waits up to `timeout_s` seconds for a starting node to publish its address in the workspace. The
     default port is used only if no option or environment variable names a workspace. Without a
-    token the workspace's credential file is used, but only for the published address, and it is
+    token the workspace's credential file is used, but only for the node's own address, and it is
     read again if the node refuses it.
     """
     context = click.get_current_context(silent=True)
@@ -389,8 +390,11 @@ def open_node(
         raise Failure(_not_running_text(workspace), unreachable)
     is_guessed = not (address or published)
     address = base_urls(address or published or DEFAULT_URL)
+    is_own = address == published
+    if is_own and token is None:
+        address = loopback_url(str(workspace.daemon)) or address
     read_credential = None if token else partial(_credential_for, workspace, address)
-    if address != published:
+    if not is_own:
         node = Node(address, token, unreachable=unreachable, read_credential=read_credential)
         if is_guessed and token is None:
             node.missing_workspace = workspace.root
@@ -473,8 +477,9 @@ def _read_daemon_file(workspace: Workspace, file: Path) -> str | None:
 
 
 def _credential_for(workspace: Workspace, address: str) -> str | None:
-    """The local credential, if the workspace's running node has published this address."""
-    if _address_of(workspace, 0) != address:
+    """The local credential, if the workspace's running node has this address."""
+    published = _address_of(workspace, 0)
+    if published is None or address not in (published, loopback_url(str(workspace.daemon))):
         return None
     return _read_daemon_file(workspace, workspace.credential)
 

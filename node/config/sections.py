@@ -85,8 +85,8 @@ class NetworkSection(Section):
 
     # The HTTP API binds 127.0.0.1 in the mode `localhost`, and 0.0.0.0 in the mode `tailscale`.
     mode: Literal["localhost", "tailscale"] = "localhost"
-    # Clients on this machine connect to this address when the HTTP API binds more than loopback.
-    # Set it to the DNS name that other clients use, since the node refuses names it does not know.
+    # Set this to the DNS name that clients use, since the node refuses names it does not know.
+    # Commands with a token also use it when the HTTP API binds more than loopback.
     host: Host = "127.0.0.1"
     # The HTTP API binds this address. With null, `network.mode` chooses the address.
     bind: Host | None = None

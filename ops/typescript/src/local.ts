@@ -26,14 +26,16 @@ export function workspaceNode(given: string | undefined): () => Target {
   const folder = resolve(named.replace(/^~(?=$|\/)/, homedir));
   return () => {
     checkOwner(folder);
-    const [url, token, pid] = ["http", "credential", "pid"].map((name) =>
+    const [url, boundUrl, token, pid] = ["http", "http.bound", "credential", "pid"].map((name) =>
       read(join(folder, ".daemon", name)),
     );
     // After a crash the files remain, and another program may have the port.
     if (!url || !isRunning(Number(pid))) {
       throw new NodeUnavailable(`no node is running in ${folder}; start it with \`mnemesh up\``);
     }
-    return { urls: [url], token };
+    // The credential is valid only on loopback. With HTTPS, `fetch` needs the certificate's name.
+    const isOnLoopback = boundUrl !== undefined && /^http:\/\/(127\.|\[::1\])/.test(boundUrl);
+    return { urls: [isOnLoopback ? boundUrl : url], token };
   };
 }
 

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import ssl
+import time
 from pathlib import Path
 
 import httpx
 import pytest
 import trio
-from click.testing import CliRunner
+from click.testing import CliRunner, Result
 
+from mnemesh import hook
 from node.asgi import server
 from node.cli.main import cli
 from node.config.sections import TlsSection
@@ -45,6 +47,30 @@ async def test_the_command_line_trusts_the_certificate_of_its_own_node(
             await stranger.get(f"{edge.url}/health")
         with pytest.raises(httpx.TransportError):
             await stranger.get(f"{edge.url.replace('https', 'http')}/health")
+
+
+@pytest.mark.parametrize("way", [{"tls": TLS}, {"behind_proxy": True}])
+async def test_commands_and_hooks_beside_a_node_do_not_use_its_public_name(
+    edge: Edge, nursery: trio.Nursery, way: dict[str, object]
+) -> None:
+    """That name leads to another interface, where the local credential is refused."""
+    workspace = edge.services.workspace
+    make_certificate(workspace.root)
+    edge.configure(auth={"mode": "hybrid"}, network={"port": 0, **way})
+
+    def ask() -> tuple[Result, dict[str, object]]:
+        status = CliRunner(env=edge.environment).invoke(
+            cli, ["status", "--path", str(workspace.root)]
+        )
+        context = hook.ask_workspace(str(workspace.root), {"query": "tea"}, time.monotonic() + 60)
+        return status, context
+
+    with workspace.lock():
+        url = await nursery.start(server.serve, edge.services)
+        workspace.url_file.write_text(url.replace("127.0.0.1", "memory.invalid"))
+        status, context = await trio.to_thread.run_sync(ask)
+    assert (status.exit_code, "resident" in status.output) == (0, True), status.output
+    assert "text" in context, context
 
 
 async def test_a_silent_handshake_ends(

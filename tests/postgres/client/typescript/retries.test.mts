@@ -120,6 +120,16 @@ test("a call waits for the workspace's node, and uses its new credential", async
   assert.deepEqual(node.calls, ["Bearer new"]);
 });
 
+test("the workspace's credential goes to loopback, not to the node's public name", async (t) => {
+  const node = await serve(t, fine);
+  const workspace = mkdtempSync("workspace");
+  mkdirSync(`${workspace}/.daemon`);
+  const files = { http: "http://memory.invalid", "http.bound": node.url, credential: "own", pid: String(process.pid) };
+  for (const [name, text] of Object.entries(files)) writeFileSync(`${workspace}/.daemon/${name}`, text);
+  await new Mnemesh({ workspace, connectTimeoutMs: 0 }).appendTurns("s", TURN);
+  assert.deepEqual(node.calls, ["Bearer own"]);
+});
+
 test("a slow call outlasts the timeout of fetch", async (t) => {
   const other = await serve(t, silent);
   await (await fetch(other.url)).text(); // creates the global dispatcher

@@ -7,6 +7,7 @@ Any number of processes can share the table. See docs/guides/operators/spread-us
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import json
 from collections.abc import AsyncIterator, Collection, Iterator, Mapping, Sequence
@@ -56,6 +57,9 @@ class Shards:
 
     A user has one home for all agents of the project, and moves with what each of them has stored.
     So give every agent that serves users a `Shards` on the same table.
+
+    Each running call takes a connection of `pool`. The calls to one node get at most half of them,
+    so that a node that hangs does not stop the others. Give each `Shards` a pool of its own.
     """
 
     def __init__(
@@ -64,6 +68,8 @@ class Shards:
         self._pool = pool
         self._agents = agents
         self._original = original
+        share = max(1, pool.get_max_size() // 2)
+        self._shares = {node: asyncio.Semaphore(share) for node in agents}
 
     @asynccontextmanager
     async def user(self, user_id: str) -> AsyncIterator[Client]:
@@ -102,16 +108,16 @@ class Shards:
         row = await database.fetchrow(READ_HOME, user_id)
         return Home(*row) if row else Home(choose(user_id, self._original))
 
-    async def _await_nodes(self, user_id: str) -> None:
+    async def _await_nodes(self, user_id: str) -> Home:
         """Wait until the user's nodes answer. Raises NodeUnavailable.
 
-        A lock takes a connection of the pool. If the users of a node that is down waited with
-        their locks, no connection would be left for the users of the other nodes.
+        This needs no lock, so the users of a node that is down do not queue for their errors.
         """
         home = await self._home(self._pool, user_id)
         await self._agents[home.node].ping()
         if home.moving_to is not None:
             await self._agents[home.moving_to].ping()
+        return home
 
     @asynccontextmanager
     async def _settled(
@@ -119,12 +125,13 @@ class Shards:
     ) -> AsyncIterator[tuple[asyncpg.Connection, str]]:
         """Lock a user once their move, if there is one, has ended."""
         while True:
-            await self._await_nodes(user_id)
-            async with self._locked(user_id, lock) as (connection, home):
-                if home.moving_to is None:
-                    yield connection, home.node
-                    return
-            await self._finish_move(user_id)
+            expected = await self._await_nodes(user_id)
+            async with self._shares[expected.moving_to or expected.node]:
+                async with self._locked(user_id, lock) as (connection, home):
+                    if home.moving_to is None:
+                        yield connection, home.node
+                        return
+                await self._finish_move(user_id)
 
     async def _finish_move(self, user_id: str) -> None:
         async with self._locked(user_id, EXCLUSIVE_LOCK) as (connection, home):

@@ -398,6 +398,31 @@ def test_the_users_of_a_node_that_is_down_leave_the_pool_to_the_others(server, n
     asyncio.run(main())
 
 
+def test_calls_that_hang_on_one_node_leave_the_pool_to_the_others(server, nodes, guide):
+    async def main():
+        async with application(server, nodes) as app:
+            entered, resumed = asyncio.Semaphore(0), asyncio.Event()
+
+            async def hang(user_id):
+                async with app.shards.user(user_id):
+                    entered.release()
+                    await resumed.wait()
+
+            size = app.pool.get_max_size()
+            hanging = asyncio.gather(*(hang(user_on("a", f"hangs-{n}")) for n in range(2 * size)))
+            try:
+                for _ in range(size // 2):
+                    await entered.acquire()
+                chat = guide.chat(app.shards, user_on("b", "beside"), "chat", "Are returns free?")
+                assert await asyncio.wait_for(chat, WAIT_S) == GENERAL
+                assert entered.locked(), "no further call to that node has begun"
+            finally:
+                resumed.set()
+                await hanging
+
+    asyncio.run(main())
+
+
 def test_the_summary_of_an_erasure_says_what_the_users_node_deleted(server, nodes, guide):
     user_id = user_on("b", "elsewhere")
 

@@ -85,10 +85,13 @@ class Approvals:
             raise ApprovalRequired(
                 "the requester's token is no longer valid; submit the request again"
             )
+        registered = first if first.subject_request else second
         return replace(
             first,
             approver=second.requester,
-            subject_request=first.subject_request or second.subject_request,
+            subject_request=registered.subject_request,
+            answer_due=registered.answer_due,
+            group=registered.group or first.group,
             requested_at=first.requested_at or found.at,
             dry_run=second.dry_run,
         )

@@ -488,6 +488,27 @@ async def test_a_dry_run_lists_the_approvals_that_can_be_given(edge: Edge) -> No
     assert (plan["earlier_erasure"], "approvals" in plan) == (begun["erasure_id"], False)
 
 
+async def test_an_approval_can_name_the_request_that_the_erasure_answers(edge: Edge) -> None:
+    await edge.world.agent("bob", project_id=await edge.world.project("red"))
+    context = edge.services.erasure
+    context.settings = replace(context.settings, two_keys=True)
+    registered = {"reference": "case 7", "basis": "contract", "identity_checked": True}
+    await edge.post("/api/requests", registered | {"received": "2026-02-01"})
+    stated = {"basis": "contract", "by": "case 7", "request_date": "2026-02-01"}
+
+    async def ask(who: str, **fields: Any) -> Any:
+        body = {"scope": {"kind": "project", "id": "red"}} | stated | fields
+        token = edge.token("officer", "all", id=who)
+        return (await edge.post("/api/erasures", body, token=token)).json()
+
+    key = (await ask("ann"))["error"].split()[-1]
+    begun = await ask("ben", approve=key, subject_request=1)
+    shown = (await edge.get(f"/api/erasures/{begun['erasure_id']}")).json()
+    assert shown["due_by"][:10] == "2026-03-01"
+    group = await edge.world.value("SELECT config->>'group' FROM erasures")
+    assert group.startswith("request 1 of 2026-02-01")
+
+
 async def test_a_project_is_erased_by_two_credentials(edge: Edge) -> None:
     for name in ("red", "blue"):
         await edge.world.agent(f"of-{name}", project_id=await edge.world.project(name))

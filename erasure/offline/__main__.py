@@ -92,8 +92,8 @@ def main(arguments: Sequence[str] | None = None, command: str | None = None) -> 
         sys.exit(Verdict.MALFORMED)
     trust = options["trust"]
     # The report begins by calling the evidence malformed, which would mislead a person.
-    if not as_json and trust is not None and not os.path.isfile(trust):  # noqa: PTH113
-        parser.error(escaped(f"the trust file {trust} is not a readable file"))
+    if not as_json and trust is not None and not _is_readable(trust):
+        parser.error(escaped(f"the trust file {trust} is not a regular file that you can read"))
     verdict = most_severe([report.verdict for report in reports])
     caveats = [ENCLOSED_KEYS] if trust is None else []
     if as_json:
@@ -102,6 +102,10 @@ def main(arguments: Sequence[str] | None = None, command: str | None = None) -> 
         result, *details = _lines(reports, verdict)
         print("\n".join([result, *caveats, *details]))
     sys.exit(int(verdict))
+
+
+def _is_readable(file: Path) -> bool:
+    return os.path.isfile(file) and os.access(file, os.R_OK)  # noqa: PTH113 (is_file raises OSError)
 
 
 def verify_folder(folder: Path, trust: Path) -> Report:

@@ -259,9 +259,10 @@ def _reported_problems(path: str | None, workspace: Workspace) -> list[dict[str,
     """The problems that the running node reports; a `not_ready` one if it does not answer."""
     try:
         answer = _status_of(open_node(path, None, None))
-    except NotAdmitted:
-        text = "the node answers, but lists its problems only to an operator or an admin"
-        return [_own_problem("status", text, "put a token with such a role into MNEMESH_TOKEN")]
+    except NotAdmitted as error:
+        text = f"the node answers, but does not list its problems: {error.format_message()}"
+        todo = "set MNEMESH_TOKEN to a token made with `--role operator --all`"
+        return [_own_problem("status", text, todo)]
     except Failure as error:
         text = f"the node is not responding: {error.format_message()}"
         return [_own_problem("not_ready", text, f"see the newest file in {workspace.logs}")]

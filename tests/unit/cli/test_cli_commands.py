@@ -193,7 +193,7 @@ def test_verify_blames_a_missing_trust_file_and_not_the_evidence(tmp_path: Path)
     (tmp_path / "c.json").write_text("{}")
     result = run("verify", str(tmp_path / "c.json"), "--trust", "missing.json")
     assert (result.exit_code, result.stdout) == (4, "")
-    assert "the trust file missing.json is not a readable file" in result.stderr
+    assert "the trust file missing.json is not a regular file that you can read" in result.stderr
 
 
 def test_nothing_that_a_memory_holds_steers_the_terminal() -> None:

@@ -147,5 +147,6 @@ def test_doctor_does_not_call_a_node_broken_that_only_wants_a_token(
     """A node with `auth.mode: team` refuses its local credential."""
     accept_only(monkeypatch, "a token")
     result = CliRunner().invoke(cli, ["doctor", "--path", str(workspace.root)])
-    assert "warning  status         the node answers, but lists its problems only" in result.stdout
+    assert "warning  status" in result.stdout
+    assert "does not list its problems: malformed token" in result.stdout
     assert "not_ready" not in result.stdout

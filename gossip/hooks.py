@@ -59,8 +59,8 @@ class MeshHooks:
     interests_version: Callable[[], int]  # grows when they have changed; must not block
     count: Count  # a metric by name; must not block
     agents_taken: Callable[[], Awaitable[None]]  # agents have moved to another node
-    # adds a peer's memories to the feeds of interested local agents; in the transaction that stores
-    # them, in the asyncio thread; may run again
+    # marks a peer's memories that are corrected here, and adds them to the feeds of interested
+    # local agents; in the transaction that stores them, in the asyncio thread; may run again
     deliver: DeliverHook
     # searches the project's shared memories for a peer's question, best first; reads only
     search: SharedSearch

@@ -1,6 +1,6 @@
 """Which memories take part in corrections, so that changes of all others cost no query.
 
-It contains no texts. Use it in the trio thread.
+It contains no texts. Use it in the trio thread; only `may_name` may be called in any thread.
 """
 
 from __future__ import annotations

@@ -17,6 +17,7 @@ from node.index.cold_tier import ColdTier
 from node.index.residency import Residency
 from storage.errors import MnemeshError
 from storage.memory_changes import MemoryChanges, Version
+from storage.model import MemoryId
 from storage.postgres.pool import Database
 from storage.rows.memory import memories
 from storage.rows.memory.memories import StoredMemory
@@ -103,13 +104,9 @@ class FollowingResidency(Residency):
         """Insert memories that peers sent, after the commit.
 
         Calls may arrive out of commit order, so a memory that is already known is reloaded from
-        its current row.
+        its current row. So is one that a correction names, since only its row has the mark.
         """
-        known = [
-            row.memory.id
-            for row in rows
-            if row.memory.id in self.graph or row.memory.id in self._removed
-        ]
+        known = [row.memory.id for row in rows if self._is_known(row.memory.id)]
         await self._add(row for row in rows if row.memory.id not in known)
         if not known:
             return
@@ -124,3 +121,10 @@ class FollowingResidency(Residency):
             return
         present = {row.memory.id for row in live}
         await self._forget([each for each in known if each not in present])
+
+    def _is_known(self, memory_id: MemoryId) -> bool:
+        return (
+            memory_id in self.graph
+            or memory_id in self._removed
+            or self.corrections.may_name([memory_id])
+        )

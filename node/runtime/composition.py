@@ -18,7 +18,7 @@ from gossip.cores.profile import KnownProfiles
 from gossip.drivers.copies.relay_cache import RelayCache
 from gossip.drivers.links.pending_replies import Calls, RunningQuestion
 from gossip.gossip_context import GossipContext
-from gossip.hooks import MeshHooks
+from gossip.hooks import Announced, MeshHooks
 from gossip.questions.digest_pull import MemberDigests
 from gossip.replica import Replica
 from gossip.wire.first_contact import Check, Redeem, Reply
@@ -58,6 +58,7 @@ from node.memory.followers import Followers
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.memory.settings import Quotas, WriteSettings
+from node.memory.superseding import marks
 from node.memory.writing.drafts import as_stored
 from node.monitoring.alert_series import create_alert_series
 from node.privacy.finder import SubjectFinder
@@ -94,7 +95,7 @@ from storage.memory_changes import MemoryChanges, Version
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres import migrate
 from storage.postgres.connector import Target
-from storage.postgres.pool import Database
+from storage.postgres.pool import Database, Tx
 from storage.rows.deletion.scopes import OpenEpochs, ScopeKey
 from storage.rows.local import issued_tokens
 from storage.rows.local.node_files import SealedFiles
@@ -359,7 +360,7 @@ class _Parts:
                 interests=self.subscriptions.for_profile,
                 interests_version=lambda: self.subscriptions.version,
                 count=count_into(self.metrics.gossip),
-                deliver=self.deliveries.deliver_copies,
+                deliver=self._storing,
                 agents_taken=self._agents_taken,
                 search=self._search,
                 find_subject=self._find_subject,
@@ -493,6 +494,11 @@ class _Parts:
     async def _forgotten(self, ids: Sequence[MemoryId]) -> None:
         """Callback: a peer's deletions were committed."""
         await self.publisher.publish(MemoryChanges(purged={*ids}))
+
+    async def _storing(self, tx: Tx, batch: Sequence[Announced]) -> None:
+        """Callback: this transaction stores memories from a peer."""
+        await marks.mark_copies(tx, self.index, [each.memory for each in batch])
+        await self.deliveries.deliver_copies(tx, batch)
 
     async def _stored(self, rows: Sequence[StoredMemory]) -> None:
         """Callback: memories from a peer were committed."""

@@ -89,6 +89,24 @@ async def apply(
     await context.deliveries.offer(tx, current, context.embedder.model_id)
 
 
+async def mark_copies(tx: Tx, context: IndexContext, copies: Sequence[Memory]) -> None:
+    """Mark the copies from peers that a stored memory corrects, as part of storing them.
+
+    No search can then find such a copy current. All other marks follow after the commit.
+    """
+    may_name = context.residency.corrections.may_name
+    is_local = context.node.keys.has_agent
+    named = [each.id for each in copies if may_name([each.id]) and not is_local(each.agent_id)]
+    if not named:
+        return
+    corrected = {}
+    for each in await corrections.verdicts(tx, named, context.now()):
+        due = due_mark(context, each)
+        if each.id in named and due is not None and due.successor is not None:
+            corrected[each.id] = due
+    await corrections.mark(tx, corrected)
+
+
 async def end(
     tx: Tx, context: WriteContext, rows: Sequence[Memory], mark: Mark, actor: str
 ) -> None:

@@ -28,6 +28,12 @@ RIGHT = "staging uses port 6543"
 NEWER = "staging uses port 7654"
 
 
+async def asks(who):
+    query = RecallQuery(query="staging port", agent=who.agent)
+    found = await recall_mesh(who.node.searching, who.node.mesh, query, auto=False)
+    return {hit.memory.content for hit in found.hits}
+
+
 async def test_a_correction_holds_on_every_node_while_it_exists(town):
     team = ann, bob = await pair(town)
     wrong = await ann.says(WRONG)
@@ -125,12 +131,6 @@ async def test_a_memory_is_current_again_although_its_text_was_stored_twice(town
 
 async def test_nodes_without_copies_correct_what_they_find_by_asking(town):
     ann, bob = await pair(town, replace(FAST, tau=0.99))
-
-    async def asks(who):
-        query = RecallQuery(query="staging port", agent=who.agent)
-        found = await recall_mesh(who.node.searching, who.node.mesh, query, auto=False)
-        return {hit.memory.content for hit in found.hits}
-
     wrong = await ann.says(WRONG, type="constraint", pinned=True)
     await until(lambda: asks(bob), "bob finds it at ann")
     right = await bob.says(RIGHT, wrong)
@@ -141,6 +141,45 @@ async def test_nodes_without_copies_correct_what_they_find_by_asking(town):
         return await asks(ann) == {RIGHT}
 
     await until(is_corrected, "ann finds the correction at bob")
+
+
+async def test_a_copy_that_arrives_after_its_correction_is_never_current(town):
+    ann, bob = await pair(town, replace(FAST, tau=0.99))
+    residency = bob.node.context.residency
+    wrong = await ann.says(WRONG)
+    await until(lambda: asks(bob), "bob finds it at ann")
+    await bob.says(RIGHT, wrong)
+    assert not await bob.node.has(wrong.id)
+
+    async def is_resident():
+        return wrong.id in residency.graph
+
+    async with residency.corrections.lock:  # so that no later commit can mark the copy
+        await modify(ann.node.context, ann.agent, wrong.id, Changes(pinned=True))
+        await until(is_resident, "the pinned memory has reached bob")
+        assert await bob.finds() == await asks(bob) == {RIGHT}
+        assert await bob.finds(superseded=True) == {WRONG, RIGHT}
+
+
+async def test_a_copy_that_returns_after_its_correction_is_never_current(town):
+    team = ann, bob = await pair(town)
+    residency = bob.node.context.residency
+    wrong = await ann.says(WRONG)
+    await all_find(team, WRONG)
+    await bob.says(RIGHT, wrong)
+    await ending.soft_delete(ann.node.context, ann.agent, [wrong.id])
+
+    async def is_gone():
+        return not await bob.node.has(wrong.id)
+
+    async def is_back():
+        return WRONG in await bob.finds(superseded=True)
+
+    await until(is_gone, "the copy is gone")
+    async with residency.corrections.lock:  # so that no later commit can mark the copy
+        await ending.recover(ann.node.context, ann.agent, wrong.id)
+        await until(is_back, "the copy is back")
+        assert await bob.finds() == {RIGHT}
 
 
 async def test_peers_lose_a_memory_only_while_its_private_successor_lives(town):

@@ -1,13 +1,16 @@
-"""Translates the libpq parameters in a DSN that asyncpg does not know.
+"""Translates the parameters of a DSN between libpq and asyncpg.
 
-asyncpg sends every unknown parameter to the server as a setting. Tuning parameters are dropped
-here. A parameter that asks for a protection which asyncpg lacks is refused, never ignored.
+asyncpg sends every unknown parameter to the server as a setting, whereas libpq refuses it. For
+asyncpg, libpq's tuning parameters are dropped. A parameter that asks for a protection which asyncpg
+lacks is refused, never ignored.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import ssl
+from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import parse_qsl, quote, urlencode
 
@@ -40,6 +43,32 @@ LIMITED: Final = {
 }
 """The values of a parameter that ask for nothing, and the remedy for all others."""
 FILES: Final = ("sslrootcert", "sslcert", "sslkey", "sslcrl")
+OF_LIBPQ: Final = frozenset(
+    {
+        *IGNORED,
+        *LIMITED,
+        *FILES,
+        "application_name",
+        "connect_timeout",
+        "dbname",
+        "gsslib",
+        "host",
+        "krbsrvname",
+        "options",
+        "passfile",
+        "password",
+        "port",
+        "service",
+        "ssl_max_protocol_version",
+        "ssl_min_protocol_version",
+        "sslmode",
+        "sslnegotiation",
+        "sslpassword",
+        "target_session_attrs",
+        "user",
+    }
+)
+"""The parameters that libpq reads itself."""
 
 
 class UnusableParameter(ValueError):
@@ -66,6 +95,23 @@ def connect_arguments(dsn: str) -> dict[str, Any]:
             raise UnusableParameter(f"{name} in database.dsn: cannot read the file {given[name]}")
     kept = urlencode({key: given[key] for key in given.keys() - IGNORED}, quote_via=quote)
     return arguments | {"dsn": f"{address}?{kept}" if kept else address}
+
+
+def libpq_parameters(given: Mapping[str, str]) -> dict[str, str]:
+    """The parameters of a DSN for PostgreSQL's tools, which take server settings in `options`."""
+    parameters = {name: value for name, value in given.items() if name in OF_LIBPQ}
+    settings = {name: value for name, value in given.items() if name not in OF_LIBPQ}
+    if "database" in settings:  # asyncpg's other name for it
+        parameters.setdefault("dbname", settings.pop("database"))
+    if settings:
+        options = [parameters["options"]] if "options" in parameters else []
+        options += [f"-c {_escaped(name)}={_escaped(value)}" for name, value in settings.items()]
+        parameters["options"] = " ".join(options)
+    return parameters
+
+
+def _escaped(text: str) -> str:
+    return re.sub(r"[\s\\]", r"\\\g<0>", text)
 
 
 def _system_roots(sslmode: str | None) -> dict[str, str]:

@@ -21,6 +21,7 @@ from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 from storage.errors import MnemeshError, StartRefused
 from storage.postgres.connector import Target
 from storage.postgres.data_folder import SERVER_ENV
+from storage.postgres.dsn import libpq_parameters
 from storage.postgres.install import find_programs
 
 TICK_S: Final = 0.5
@@ -112,7 +113,7 @@ def connection_options(target: Target) -> tuple[str, dict[str, str]]:
     parts = urlsplit(target)
     login, at, hosts = parts.netloc.rpartition("@")
     user, _, password = login.partition(":")
-    query = dict(parse_qsl(parts.query))
+    query = libpq_parameters(dict(parse_qsl(parts.query)))
     secret = query.pop("password", "") or unquote(password)
     # libpq would take the first host that answers, but only the primary has the snapshot.
     query["target_session_attrs"] = "read-write"

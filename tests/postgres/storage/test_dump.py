@@ -13,6 +13,7 @@ from storage.backups.tables import load_dump
 from storage.postgres import dump
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.database_errors import DatabaseError
+from storage.postgres.dsn import libpq_parameters
 from storage.postgres.pool import Tx, open_database
 from storage.rows.local import node_state
 from tests.support.postgres import SETTINGS, run_sql
@@ -50,6 +51,37 @@ async def test_a_database_named_by_its_address_is_dumped_and_restored(
         await asyncio_thread.call(load)
     (count,) = await asyncio_thread.call(run_sql, empty_database, "SELECT count(*) FROM node_state")
     assert count[0] == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "parameters",
+    [
+        "statement_timeout=0",
+        "search_path=public,%20other&options=-c%20work_mem%3D8MB",
+        "DateStyle=ISO,%20MDY&team.folder=a%5C%20b&application_name=memory",
+    ],
+)
+async def test_an_address_with_server_settings_is_dumped(
+    asyncio_thread: AsyncioThread, database_target: dict[str, Any], parameters: str
+) -> None:
+    address = f"{dsn(database_target)}&{parameters}"
+
+    async def read_schema(tx: Tx) -> str:
+        facts = await node_state.describe(tx)
+        return dump.schema(dump.DumpSource(address, facts.snapshot), "pre-data", lambda: None)
+
+    async with open_database(asyncio_thread, address, SETTINGS) as db:
+        assert "CREATE TABLE public.memories " in await db.read(read_schema)
+
+
+def test_the_tools_get_the_server_settings_of_an_address_as_options() -> None:
+    given = {"database": "x", "options": "-c jit=off", "role": "the owner", "sslmode": "require"}
+    assert libpq_parameters(given) == {
+        "dbname": "x",
+        "options": r"-c jit=off -c role=the\ owner",
+        "sslmode": "require",
+    }
 
 
 def test_a_server_that_cannot_be_dumped_names_the_reason_and_what_to_do(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ from node.cli.members import member_id
 from node.cli.node_api import Api, Node, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_option
 from node.cli.privacy.holdings import report_lines
-from node.cli.terminal import print_json, print_lines, print_pairs, safe, table
+from node.cli.terminal import memory_count, print_json, print_lines, print_pairs, safe, table
 from node.text_files import open_text, parse_json
 from node.version import MOVES_SESSIONS
 from storage.model import find_id
@@ -184,7 +184,8 @@ def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> Non
             file.write(f"{line}\n".encode())
             count += "memory" in parse_json(line)
     _warn_if_outdated(node, home)
-    click.echo(f"{count:,} memories in {output}; now run `mnemesh agent adopt` on {to}", err=True)
+    written = f"{memory_count(count)} in {output}"
+    click.echo(f"{written}; now run `mnemesh agent adopt` on {to}", err=True)
 
 
 def _project_of(node: Node, name: str) -> str | None:

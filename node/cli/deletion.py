@@ -180,7 +180,10 @@ def _remove(node: Node, command: str, past_tense: str, given: dict[str, Any]) ->
             require_terminal()
             matches = node.call(getattr(Api, command), **body, dry_run=True)
             _mention_users(matches)
-            confirm(f"{matches['count']} memories match. {command} them?")
+            if matches["count"] == 1:
+                confirm(f"1 memory matches. {command} it?")
+            else:
+                confirm(f"{matches['count']} memories match. {command} them?")
     elif dry_run:
         raise click.UsageError("--dry-run requires a filter")
     else:

@@ -11,7 +11,7 @@ from node.cli.command_help import Command
 from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import new_file, output_options
 from node.cli.progress import shown_progress
-from node.cli.terminal import json_text
+from node.cli.terminal import json_text, memory_count
 
 
 @click.command(cls=Command)
@@ -54,7 +54,7 @@ def export(
             file.write(f"{line}\n".encode())
             count += 1
             advance(1)
-    click.echo(f"{count} memories in {output}", err=True)
+    click.echo(f"{memory_count(count)} in {output}", err=True)
 
 
 COMMANDS = (export,)

@@ -15,7 +15,7 @@ from node.cli.members import call_despite_outdated, label, labels, member_id, ou
 from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.sharing import given_path, offer_sharing, project_share, share_option, sharing_lines
-from node.cli.terminal import print_json, print_lines, print_pairs, safe, table
+from node.cli.terminal import memory_count, print_json, print_lines, print_pairs, safe, table
 from node.text_files import decode
 
 MAX_CERTIFICATE: Final = 16_384  # bytes
@@ -243,7 +243,9 @@ def project_revoke(node: Node, name: str, node_id: str, keep: bool | None, yes: 
     )
     click.echo(safe(f"revoked  {answer['revoked']}  {answer['name'] or ''}".rstrip()))
     if answer["agents"]:
-        click.echo(f"{'kept' if keep else 'deleted'}  {_memories(answer)} on this node")
+        click.echo(
+            f"{'kept' if keep else 'deleted'}  {memory_count(answer['memories'])} on this node"
+        )
     if answer["key_holder"]:
         click.echo(
             safe(f"it held the project key; next: mnemesh project rotate-key {shlex.quote(name)}")
@@ -271,19 +273,13 @@ def project_wiped(node: Node, name: str, node_id: str, undo: bool) -> None:
     click.echo(safe(f"{state}  {answer['node_id']}  {answer['name'] or ''}".rstrip()))
 
 
-def _memories(answer: dict[str, Any]) -> str:
-    return "1 memory" if answer["memories"] == 1 else f"{answer['memories']:,} memories"
-
-
 def _ask_to_keep(preview: dict[str, Any]) -> bool:
     """Whether to keep the memories of a node; False if it has no agents. Raises Failure."""
     if not preview["agents"]:
         return False
     who = label({"name": preview["name"], "node_id": preview["revoked"]})
-    count = (
-        f"this node has {_memories(preview)} from the agents of {who}, and other members may have "
-        "more"
-    )
+    stored = memory_count(preview["memories"])
+    count = f"this node has {stored} from the agents of {who}, and other members may have more"
     if not sys.stdin.isatty():
         raise Failure(f"nothing was done: {count}; pass --keep-memories or --delete-memories")
     choices = click.Choice(["keep", "delete", "cancel"])

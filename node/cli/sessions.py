@@ -15,7 +15,7 @@ from node.cli.command_group import CommandGroup, Failure, agent_option, cursor_o
 from node.cli.command_help import Command
 from node.cli.filter_options import AS_OF, given_filters, hit_filter_options
 from node.cli.node_api import Api, Node, with_node
-from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
+from node.cli.terminal import age, memory_count, one_line, print_json, print_pairs, safe, table
 from node.sessions.outcome_text import outcome_text
 
 
@@ -274,8 +274,8 @@ def show(
             click.echo(f"\n{each['position']} {safe(each['who'])}:")
             _echo_lines(each["content"], "  ")
             continue
-        count = len(each["memories"]) + each["missing"]
-        click.echo(f"\ncontext: {count} memories, {each['tokens']} of {each['max_tokens']} tokens")
+        count = memory_count(len(each["memories"]) + each["missing"])
+        click.echo(f"\ncontext: {count}, {each['tokens']} of {each['max_tokens']} tokens")
         for memory in each["memories"] if contexts else ():
             click.echo(f"  {memory['section']}: {safe(one_line(memory['content']))}")
     if answer["has_more"]:
@@ -291,7 +291,7 @@ def forget(answer: Answer) -> None:
     Examples:
       mnemesh session forget chat-7
     """
-    click.echo(f"forgot the session and {answer['count']} memories")
+    click.echo(f"forgot the session and {memory_count(answer['count'])}")
 
 
 def _describe(found: dict[str, Any]) -> None:

@@ -173,6 +173,11 @@ def age(text: str | None, now: datetime | None = None) -> str:
     return f"{max(seconds, 0)}s"
 
 
+def memory_count(count: int) -> str:
+    """A number with its noun: `1 memory`, `1,200 memories`."""
+    return "1 memory" if count == 1 else f"{count:,} memories"
+
+
 def next_page(page: Mapping[str, Any]) -> None:
     """Print how to get the next page, if there is one."""
     if page.get("nextCursor"):

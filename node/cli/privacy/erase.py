@@ -36,7 +36,7 @@ from node.cli.privacy.erasures import (
 )
 from node.cli.privacy.subject_list import list_at
 from node.cli.privacy.user_options import user_options
-from node.cli.terminal import safe
+from node.cli.terminal import memory_count, safe
 from node.cli.times import past_day
 from storage.identity.records import MAX_SELECTED
 
@@ -288,7 +288,7 @@ def erase_selection(
     """
     listed = list_at(node, file)
     if not dry_run:
-        _confirm_by_typing(f"{len(listed.found)} memories", str(len(listed.found)), yes)
+        _confirm_by_typing(memory_count(len(listed.found)), str(len(listed.found)), yes)
     code = 0
     # `memories` are ids on the called node, `elsewhere` the ids on other nodes, by node.
     for memories, elsewhere in listed.parts(MAX_SELECTED):

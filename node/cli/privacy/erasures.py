@@ -30,7 +30,15 @@ from node.cli.command_help import Command
 from node.cli.members import labels
 from node.cli.node_api import Api, Method, Node, P, error_text, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_folder, output_option
-from node.cli.terminal import next_page, print_json, print_lines, print_pairs, safe, table
+from node.cli.terminal import (
+    memory_count,
+    next_page,
+    print_json,
+    print_lines,
+    print_pairs,
+    safe,
+    table,
+)
 from storage.model import name_key
 
 if TYPE_CHECKING:
@@ -182,7 +190,7 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
         head = f"nothing was deleted; records that would be removed from the database{held}:"
         _print_section(head, count_lines(plan["tiers"]))
         for node_id, number in plan["elsewhere"].items():
-            click.echo(f"and {number} memories held by node {safe(named(node_id))}")
+            click.echo(f"and {memory_count(number)} held by node {safe(named(node_id))}")
         print_lines(_conditions(plan))
         return
     receipts = answer.get("receipts") or {}

@@ -14,7 +14,7 @@ from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.other_nodes import print_outcomes
 from node.cli.privacy.subject_list import memory_parts
 from node.cli.privacy.user_options import AGENT_OF_USER, PROJECT_OF_USER, USER_ID
-from node.cli.terminal import next_page, print_json, print_pairs, table
+from node.cli.terminal import memory_count, next_page, print_json, print_pairs, table
 from node.cli.times import day
 
 MAX_HELD: Final = 10_000
@@ -215,7 +215,7 @@ def _covered(each: dict[str, Any]) -> str:
     if each["covers"] == "user":  # A hold has only a hash of the user's id.
         return "one user"
     if each["memories"]:
-        return f"{each['memories']} memories" if each["memories"] > 1 else "1 memory"
+        return memory_count(each["memories"])
     return f"{each['covers']} {each['name'] or 'erased'}"
 
 

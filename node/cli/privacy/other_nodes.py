@@ -12,7 +12,7 @@ import click
 from node.cli.node_api import Method, Node
 from node.cli.output_file import new_file
 from node.cli.progress import shown_progress
-from node.cli.terminal import print_lines
+from node.cli.terminal import memory_count, print_lines
 
 request_option: Final = click.option(
     "--request",
@@ -24,19 +24,20 @@ request_option: Final = click.option(
 
 
 def print_outcomes(nodes: Iterable[Mapping[str, Any]], done: str, remedy: str) -> None:
-    """Say on standard error what each other node has `done`, such as "restricted {} memories"."""
+    """Say on standard error what each other node has `done`, such as "restricted {}".
+
+    The braces stand for the memories that the node has changed.
+    """
     lines = []
     for each in nodes:
+        node = f"The node {each['name']}"
+        outcome = done.format(memory_count(each.get("changed", 0)))
         if not each["reached"] and "changed" in each:
-            lines.append(
-                f"The node {each['name']} has {done.format(each['changed'])}, but {each['why']}."
-            )
+            lines.append(f"{node} has {outcome}, but {each['why']}.")
         elif not each["reached"]:
-            lines.append(
-                f"The node {each['name']} was not reached, because {each['why']}. {remedy}"
-            )
+            lines.append(f"{node} has not confirmed this step, because {each['why']}. {remedy}")
         elif each["changed"]:
-            lines.append(f"The node {each['name']} has {done.format(each['changed'])}.")
+            lines.append(f"{node} has {outcome}.")
     print_lines(lines, err=True)
 
 

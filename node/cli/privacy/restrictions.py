@@ -15,7 +15,7 @@ from node.cli.command_group import EXISTING_FILE, CommandGroup, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.other_nodes import print_outcomes, request_option
 from node.cli.privacy.subject_list import memory_parts
-from node.cli.terminal import next_page, print_json, table
+from node.cli.terminal import memory_count, next_page, print_json, table
 
 BATCH_SIZE: Final = 500
 """Maximum memories per request."""
@@ -119,8 +119,8 @@ def _print_answers(answers: list[Answer], what: str, as_json: bool) -> None:
         }
         print_json({what: done, "elsewhere": elsewhere} | ({"nodes": nodes} if nodes else {}))
     else:
-        click.echo(f"{what}  {len(done)} memories")
-    print_outcomes(nodes, f"{what} {{}} memories", "Repeat this command later.")
+        click.echo(f"{what}  {memory_count(len(done))}")
+    print_outcomes(nodes, f"{what} {{}}", "Repeat this command later.")
 
 
 COMMANDS = (restriction,)

@@ -21,7 +21,7 @@ from node.cli.privacy.holdings import subject_lines
 from node.cli.privacy.other_nodes import request_option, save_copy
 from node.cli.privacy.subject_list import SubjectList, fields_of, list_at, read_list
 from node.cli.progress import shown_progress
-from node.cli.terminal import one_line, print_json, print_lines, table
+from node.cli.terminal import memory_count, one_line, print_json, print_lines, table
 from node.text_files import decode
 
 PAGE: Final = 1_000  # memories per request when writing a file
@@ -216,7 +216,7 @@ def _write_list(node: Node, wanted: dict[str, Any], output: Path, *, force: bool
         for each in _new_lines(node, wanted, listed, PAGE):
             lines.add(_text(each))
             advance(each["kind"] != "node")
-    click.echo(f"wrote  {output}: {len(listed.found)} memories, one per line", err=True)
+    click.echo(f"wrote  {output}: {memory_count(len(listed.found))}, one per line", err=True)
     return listed
 
 
@@ -231,7 +231,8 @@ def _add_to_list(node: Node, file: Path) -> SubjectList:
         for each in _new_lines(node, listed.conditions, listed, PAGE):
             written.write(f"{_text(each)}\n".encode())
             advance(each["kind"] != "node")
-    click.echo(f"added  {len(listed.found) - before} memories to {file}; review them", err=True)
+    added = memory_count(len(listed.found) - before)
+    click.echo(f"added  {added} to {file}; review them", err=True)
     return listed
 
 

@@ -17,7 +17,16 @@ from node.cli.privacy.holdings import NO_USER_DATA, user_lines
 from node.cli.privacy.other_nodes import print_outcomes, request_option, save_copy
 from node.cli.privacy.user_options import AGENT_OF_USER, PROJECT_OF_USER, USER_ID, user_options
 from node.cli.progress import shown_progress
-from node.cli.terminal import age, json_text, next_page, print_json, print_lines, safe, table
+from node.cli.terminal import (
+    age,
+    json_text,
+    memory_count,
+    next_page,
+    print_json,
+    print_lines,
+    safe,
+    table,
+)
 
 all_agents_option: Final = click.option(
     "--all-agents", is_flag=True, help="Every agent, on all nodes."
@@ -148,7 +157,8 @@ def export(node: Node, output: Path | None, force: bool, all_agents: bool, **who
     else:
         with new_file(output, force=force) as file:
             counts = _collect(node, whose, lambda line: file.write(f"{line}\n".encode()))
-        click.echo(f"{counts[0]} memories and {counts[1]} other records in {output}", err=True)
+        others = "1 other record" if counts[1] == 1 else f"{counts[1]:,} other records"
+        click.echo(f"{memory_count(counts[0])} and {others} in {output}", err=True)
     if not any(counts):
         click.echo(NO_USER_DATA, err=True)
 
@@ -213,8 +223,8 @@ def restrict(node: Node, all_agents: bool, lift: bool, as_json: bool, **whose: A
         print_json(done)
         return
     verb = "restored" if lift else "restricted"
-    click.echo(f"{done['changed']} memories {verb}")
-    print_outcomes(done.get("nodes", ()), f"{verb} {{}} memories", "Repeat this command later.")
+    click.echo(f"{memory_count(done['changed'])} {verb}")
+    print_outcomes(done.get("nodes", ()), f"{verb} {{}}", "Repeat this command later.")
 
 
 COMMANDS = (user,)

@@ -170,7 +170,7 @@ async def test_an_agent_leaves_in_a_file_and_is_adopted_from_it_or_by_its_key(
     file, to = tmp_path / "ann.move", other.node_id.hex()
     told = await run(served, "agent", "move", "ann", "--to", to, "-o", str(file))
     assert (told.exit_code, file.stat().st_mode & 0o777) == (0, 0o600), told.output
-    assert told.stderr.startswith(f"1 memories in {file}")
+    assert told.stderr.startswith(f"1 memory in {file}")
     late = await run(served, "remember", "late", "--agent", "ann")
     assert (late.exit_code, late.stderr) == (1, f"Error: {NotHome()}\n")
     refused = await run(served, "agent", "adopt", str(file))

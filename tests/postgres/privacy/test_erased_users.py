@@ -273,7 +273,7 @@ async def test_the_commands_report_export_and_erase_a_user(node: Edge, served: E
     for command, shown in (
         (("user", "export"), "Ann likes tea"),
         (("user", "report"), "Memories: 1"),
-        (("user", "restrict"), "1 memories restricted"),
+        (("user", "restrict"), "1 memory restricted"),
         (("erase", "user", "--dry-run"), "nothing was deleted"),
         (("erase", "user", "--yes"), "evidence: mnemesh certificate er_"),
         (("user", "report"), "Proof for `mnemesh verify --user`"),

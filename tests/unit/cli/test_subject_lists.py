@@ -77,7 +77,7 @@ def test_a_list_means_the_same_memories_at_another_node(tmp_path: Path) -> None:
         CliRunner().invoke(cli, [*search, "ann", "-o", str(file)])
         placed = CliRunner().invoke(cli, ["restriction", "place", str(file), "--url", url])
         added = CliRunner().invoke(cli, [*search, "--add", str(file)])
-    assert "The node berlin was not reached, because it is down." in placed.stderr
+    assert "The node berlin has not confirmed this step, because it is down." in placed.stderr
     assert "continue there" in added.stderr
     listed = read_list(file)
     listed.move_to(THERE)

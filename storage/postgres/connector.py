@@ -76,7 +76,7 @@ def servers(target: Target) -> list[Server]:
     """
     if not isinstance(target, str):
         return [Server(target["host"], target.get("port", DEFAULT_PORT))]
-    parts = urlsplit(target)
+    parts = urlsplit(target, allow_fragments=False)
     options = dict(parse_qsl(parts.query))
     hosts = parts.netloc.partition("@")[2] if "@" in parts.netloc else parts.netloc
     hosts = hosts or options.get("host") or os.environ.get("PGHOST", "")

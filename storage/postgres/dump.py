@@ -8,6 +8,7 @@ environment, since other users can read arguments.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -110,11 +111,20 @@ def connection_options(target: Target) -> tuple[str, dict[str, str]]:
         names = {"host": "host", "port": "port", "user": "user", "database": "dbname"}
         fields = [(names[key], str(value)) for key, value in target.items() if key in names]
         return f"--dbname={' '.join(f'{key}={_quoted(value)}' for key, value in fields)}", {}
-    parts = urlsplit(target)
+    parts = urlsplit(target, allow_fragments=False)  # a value may contain `#`
     login, at, hosts = parts.netloc.rpartition("@")
     user, _, password = login.partition(":")
     query = libpq_parameters(dict(parse_qsl(parts.query)))
-    secret = query.pop("password", "") or unquote(password)
+    # Where a DSN says something twice, libpq prefers the parameter, and the node the address.
+    in_address = {
+        "host": hosts,
+        "port": re.search(r":\d+$", hosts),
+        "user": user,
+        "password": password,
+        "dbname": parts.path,
+    }
+    query = {name: value for name, value in query.items() if not in_address.get(name)}
+    secret = query.pop("password", unquote(password))
     # libpq would take the first host that answers, but only the primary has the snapshot.
     query["target_session_attrs"] = "read-write"
     # libpq needs the `//` even without a host, and does not decode `+` as a space.

@@ -60,9 +60,11 @@ async def test_a_database_named_by_its_address_is_dumped_and_restored(
         "statement_timeout=0",
         "search_path=public,%20other&options=-c%20work_mem%3D8MB",
         "DateStyle=ISO,%20MDY&team.folder=a%5C%20b&application_name=memory",
+        "dbname=another&user=nobody",
+        "database=another",
     ],
 )
-async def test_an_address_with_server_settings_is_dumped(
+async def test_an_address_that_the_node_accepts_is_dumped(
     asyncio_thread: AsyncioThread, database_target: dict[str, Any], parameters: str
 ) -> None:
     address = f"{dsn(database_target)}&{parameters}"
@@ -108,6 +110,7 @@ def test_a_password_is_no_argument(address: str) -> None:
     "address",
     [
         "postgresql:///mnemesh",
+        "postgresql://a/x?port=5433",
         "postgresql:///mnemesh?host=%2Fvar%2Frun%2Fpostgresql",
         "postgresql://me@a/x?options=-c%20search_path%3Dmemory",
     ],
@@ -115,6 +118,19 @@ def test_a_password_is_no_argument(address: str) -> None:
 def test_an_address_keeps_the_form_that_libpq_reads(address: str) -> None:
     primary = f"{'&' if '?' in address else '?'}target_session_attrs=read-write"
     assert dump.connection_options(address) == (f"--dbname={address}{primary}", {})
+
+
+def test_the_address_overrules_a_parameter_as_it_does_for_the_node() -> None:
+    repeated = "host=b&port=2&user=you&password=theirs&dbname=y"
+    option, environment = dump.connection_options(f"postgresql://me:mine@a:1/x?{repeated}")
+    assert option == "--dbname=postgresql://me@a:1/x?target_session_attrs=read-write"
+    assert environment == {"PGPASSWORD": "mine"}
+
+
+def test_a_hash_sign_does_not_end_the_parameters() -> None:
+    option, environment = dump.connection_options("postgresql://a/x?password=p#ss&sslmode=require")
+    assert environment == {"PGPASSWORD": "p#ss"}
+    assert "sslmode=require" in option
 
 
 def test_the_error_of_the_tool_on_path_is_named_too(

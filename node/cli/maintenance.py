@@ -26,7 +26,7 @@ from node.cli.command_group import (
     with_path,
 )
 from node.cli.model_choice import warn_of_members
-from node.cli.terminal import print_json, print_pairs, safe
+from node.cli.terminal import memory_count, print_json, print_pairs, safe
 from node.process.workspace import Workspace
 from storage.errors import MnemeshError
 
@@ -652,7 +652,8 @@ async def _reembed(
             embedded = await embedding_migration.reembed(
                 db, embedder, plan, wall, _progress(say), settings=keys.json() if keys else None
             )
-            say(f"done: {embedded:,} memories embedded with {embedder.model_id}; start the node")
+            count = memory_count(embedded)
+            say(f"done: {count} embedded with {embedder.model_id}; start the node")
             result = {**_estimate_json(plan), "embedded": embedded}
             for file in (*workspace.hot.iterdir(), *workspace.cold.iterdir()):
                 file.unlink()  # the indexes of the old vectors
@@ -740,7 +741,7 @@ def _estimate_text(plan: Estimate) -> str:
     free = "" if plan.free_bytes is None else f" of {plan.free_bytes >> 20:,} MiB free"
     before = f" ({plan.done:,} already done)" if plan.done else ""
     return (
-        f"{plan.rows:,} memories to convert from {plan.old_model} to {plan.new_model}{before}: "
+        f"{memory_count(plan.rows)} to convert from {plan.old_model} to {plan.new_model}{before}: "
         f"about {_duration_text(plan.seconds)}, {max(plan.bytes >> 20, 1):,} MiB{free}"
     )
 

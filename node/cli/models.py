@@ -30,7 +30,7 @@ from node.cli.model_choice import (
     warn_of_members,
 )
 from node.cli.node_api import START_S, Api, Node, await_ready, given_url, is_away
-from node.cli.terminal import print_json
+from node.cli.terminal import memory_count, print_json
 from node.embed.catalog import label_of
 from node.process.workspace import Workspace
 
@@ -110,7 +110,7 @@ def use_model(
         print_json(state)
     elif switch := state["switch"]:
         click.echo(
-            f"embedding {switch['total']:,} memories with {label_of(switch['model'])} in the "
+            f"embedding {memory_count(switch['total'])} with {label_of(switch['model'])} in the "
             f"background; until then the node uses {label_of(state['model'])}\n"
             "`mnemesh status` shows the progress, and `mnemesh model cancel` ends it"
         )

@@ -15,6 +15,7 @@ from gossip.wire.messages import (
     Compare,
     Message,
     Pull,
+    PullSince,
     TombFetch,
     TombIds,
     TombPull,
@@ -82,7 +83,8 @@ class ManualPeer:
             if isinstance(message, TombPull):
                 self.after = message.after_seq
                 return self.after
-            if isinstance(message, Compare | Pull):  # unanswered, it would hold up the next pull
+            # Unanswered, a request for copies would hold up the next pull.
+            if isinstance(message, Compare | Pull | PullSince):
                 await self.channel.send(Busy(retry_ms=600_000))
 
     async def answer(self, wires: list[bytes], upto: int) -> None:

@@ -208,6 +208,9 @@ def visible(memory: Resident, viewer: Viewer, now_ms: int, *, superseded: bool =
     """
     if not viewer.users.includes(memory.user_id):
         return False
+    is_read_by_user = memory.user_id is None and viewer.users.user_id is not None
+    if is_read_by_user and memory.visibility is not Visibility.GLOBAL:
+        return False
     if memory.expires_ms is not None and memory.expires_ms <= now_ms:
         return False
     if memory.superseded and not superseded:

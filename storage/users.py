@@ -46,7 +46,7 @@ class UserView(NamedTuple):
 
     user_id: UserId | None = None
     general: bool = True
-    """Whether it sees the memories without a user."""
+    """Whether it sees the memories without a user. A user sees only those that are global."""
     all_users: bool = False
 
     def includes(self, user_id: UserId | None) -> bool:
@@ -65,4 +65,6 @@ class UserView(NamedTuple):
 
 GENERAL: Final = UserView()
 """The view of a call without a user."""
+NEW_USER: Final = UserView(" ")
+"""The view of a user without memories, and so what all users have in common. No id is blank."""
 EVERYONE: Final = UserView(all_users=True)

@@ -2,7 +2,8 @@
 
 An agent with the read policy `shared` shares its graph, too. Others see it in the same project, if
 they may read the memories of that agent: claims (statements about an entity, grouped by topic into
-aspects) and assertions (what a speaker said about it) are memories.
+aspects) and assertions (what a speaker said about it) are memories. They see nothing that comes
+from private texts alone.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from storage.rows.knowledge.drawn_rows import (
     ProposalCounts,
 )
 from storage.rows.knowledge.graph_summaries import GraphSummary
+from storage.rows.knowledge.graphs import Graphs
 from storage.rows.knowledge.proposals import PENDING, Proposal
 from storage.rows.memory.memories import viewer_arguments
 
@@ -92,12 +94,13 @@ class GraphViewer(msgspec.Struct, frozen=True):
         ]
         return cls(viewer, shared)
 
-    async def graphs(self, tx: Tx) -> tuple[Sequence[int], Sequence[int]]:
-        """The ids of the agent's own graphs, and of the graphs shared with it."""
-        own = await graphs.readable(tx, self.viewer)
+    async def graphs(self, tx: Tx) -> Graphs:
+        """The agent's graphs, and those that are shared with it."""
+        readable = await graphs.readable(tx, self.viewer)
         if not self.shared:
-            return own, ()
-        return own, await drawn_rows.shared_graphs(tx, self.shared, self.viewer.project)
+            return readable
+        shared = await drawn_rows.shared_graphs(tx, self.shared, self.viewer.project)
+        return Graphs(readable.ids + shared, readable.foreign + shared)
 
 
 async def draw(
@@ -111,32 +114,32 @@ async def draw(
     seen = viewer_arguments(viewer.viewer, context.now(), superseded=False)
 
     async def snapshot(tx: Tx) -> Constellation:
-        own, others = await viewer.graphs(tx)
+        readable = await viewer.graphs(tx)
         if limits.entity is None:
             ids = await outlines.ranked(
                 tx,
-                [*own, *others],
+                readable,
                 types=limits.types,
                 min_mentions=limits.min_mentions,
                 limit=limits.entities,
             )
         else:
-            ids = await drawn_rows.one_entity(tx, [*own, *others], limits.entity)
+            ids = await drawn_rows.one_entity(tx, readable, limits.entity)
             if not ids:
                 raise NotFound("Entity not found")
-        aspects = await drawn_rows.aspects(tx, ids, limits.aspects)
+        aspects = await drawn_rows.aspects(tx, readable, ids, limits.aspects)
         return Constellation(
             await drawn_rows.entities(tx, ids),
             aspects,
             await drawn_rows.claims(tx, [each.id for each in aspects], seen, limits.claims),
-            await drawn_rows.links(tx, ids, limits.links),
+            await drawn_rows.links(tx, readable, ids, limits.links),
             await proposals.page(
-                tx, own, status=PENDING, operation=None, limit=MAX_LISTED, offset=0
+                tx, readable, status=PENDING, operation=None, limit=MAX_LISTED, offset=0
             ),
             await drawn_rows.assertions(tx, ids, seen, MAX_LISTED),
-            await drawn_rows.count_proposals(tx, own, context.now() - RECENT),
-            await graph_summaries.current(tx, own, ids, context.now()),
-            await graph_summaries.last_dream(tx, own),
+            await drawn_rows.count_proposals(tx, readable, context.now() - RECENT),
+            await graph_summaries.current(tx, readable, ids, context.now()),
+            await graph_summaries.last_dream(tx, readable),
         )
 
     return await context.db.read(snapshot)
@@ -156,10 +159,10 @@ async def read_network(
     viewer = GraphViewer.of(context, agent, is_operator=is_operator)
 
     async def snapshot(tx: Tx) -> Network:
-        own, others = await viewer.graphs(tx)
-        found = await drawn_rows.network_entities(tx, [*own, *others], entities)
+        readable = await viewer.graphs(tx)
+        found = await drawn_rows.network_entities(tx, readable, entities)
         ids = [each.id for each in found]
-        return Network(found, await drawn_rows.network_links(tx, ids, links))
+        return Network(found, await drawn_rows.network_links(tx, readable, ids, links))
 
     return await context.db.read(snapshot)
 

@@ -145,6 +145,7 @@ async def create_entity_alias(change: OntologyChange, given: CreateAlias) -> dic
         alias=alias,
         canonical_alias=canonical(alias),
         proposal_id=change.proposal_id,
+        source_id=change.source_id,
         now=change.now,
     ):
         raise Conflict("alias already exists")

@@ -13,6 +13,7 @@ from storage.model import AgentProfile, Memory
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import graph_summaries
 from storage.rows.knowledge.entities import Entity
+from storage.rows.knowledge.graphs import Graphs
 from storage.rows.memory.sessions import Session
 
 MAX_SESSIONS: Final = 5
@@ -43,7 +44,7 @@ async def summarised_sessions(
 
 
 async def context_of(
-    tx: Tx, graph_ids: Sequence[int], agent: AgentProfile, entity: Entity, now: datetime, room: int
+    tx: Tx, readable: Graphs, agent: AgentProfile, entity: Entity, now: datetime, room: int
 ) -> EntityContext:
     """Whole texts of up to `room` characters in all: the summary, then sessions, then memories."""
 
@@ -54,9 +55,9 @@ async def context_of(
         room -= len(text)
         return True
 
-    stored = await graph_summaries.current(tx, graph_ids, [entity.id], now)
+    stored = await graph_summaries.current(tx, readable, [entity.id], now)
     summary = next((each.content for each in stored if each.entity_id and fits(each.content)), None)
     about = await summarised_sessions(tx, agent, entity, now, MAX_SESSIONS)
     about = [(session, text) for session, text in about if fits(text.text)]
-    texts = await graph_summaries.mentioning(tx, entity.id, now, MAX_MEMORIES)
+    texts = await graph_summaries.mentioning(tx, readable, entity.id, now, MAX_MEMORIES)
     return EntityContext(summary, about, [each for each in texts if fits(each.content)])

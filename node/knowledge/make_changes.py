@@ -32,6 +32,7 @@ from storage.errors import InvalidInput, MnemeshError
 from storage.model import AgentProfile, MemoryId, default_visibility, find_id
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import proposals
+from storage.rows.knowledge.graphs import Graphs
 from storage.rows.knowledge.proposals import FAILED, PENDING, REJECTED, Proposal
 from storage.text.entity_names import stored_name
 
@@ -143,8 +144,8 @@ async def reject_proposal(
 
 
 async def _pending(context: IndexContext, agent: AgentProfile, proposal_id: bytes) -> Proposal:
-    async def find(tx: Tx, graph_ids: tuple[int, ...]) -> Proposal | None:
-        return await proposals.by_id(tx, graph_ids, proposal_id)
+    async def find(tx: Tx, readable: Graphs) -> Proposal | None:
+        return await proposals.by_id(tx, readable, proposal_id)
 
     return check_pending(await read_graph(context, agent, find))
 

@@ -120,6 +120,7 @@ async def _merge(change: OntologyChange, target: Entity, source: Entity) -> dict
         alias=source.name,
         canonical_alias=source.canonical_name,
         proposal_id=change.proposal_id,
+        source_id=source.source_id,
         now=change.now,
     ):
         aliases.append(alias_id)
@@ -182,7 +183,7 @@ async def _restore(change: OntologyChange, target: Entity, record: Mapping[str, 
     if any(each.id != target.id and each.entity_type == source.entity_type for each in same_name):
         raise Conflict(f"an entity named {source.name} already exists")
     back = await entities.move_aliases(tx, target.id, source.id, [*map(_raw, record["aliases"])])
-    for alias in await entities.aliases(tx, source.id):
+    for alias in await entities.aliases(tx, readable, source.id):
         if alias.id in back and canonical(alias.alias) == source.canonical_name:
             await entities.drop_alias(tx, source.id, alias.id)
     await assertions.move(tx, target.id, source.id, [*map(_raw, record["assertions"])])

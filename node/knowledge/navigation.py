@@ -32,6 +32,7 @@ from storage.rows.knowledge.assertions import Assertion
 from storage.rows.knowledge.claims import Claim, Contradiction, active, contradictions
 from storage.rows.knowledge.entities import Alias, Aspect, Entity
 from storage.rows.knowledge.entity_links import EntityLink, LinkEvent
+from storage.rows.knowledge.graphs import Graphs
 from storage.rows.knowledge.outlines import EntitySummary, NamedLink, SameName, SlotSummary
 from storage.rows.knowledge.proposals import Proposal
 from storage.text.entity_names import canonical, refusal_of_name, slot_key
@@ -107,7 +108,7 @@ class LinkRecord(msgspec.Struct, frozen=True):
 async def read_graph(
     context: IndexContext,
     agent: AgentProfile,
-    work: Callable[Concatenate[Tx, tuple[int, ...], P], Awaitable[T]],
+    work: Callable[Concatenate[Tx, Graphs, P], Awaitable[T]],
     *args: P.args,
     **kwargs: P.kwargs,
 ) -> T:
@@ -120,7 +121,7 @@ async def read_graph(
     return await context.db.read(snapshot)
 
 
-async def resolve(tx: Tx, graph_ids: Sequence[int], selector: str) -> Entity:
+async def resolve(tx: Tx, readable: Graphs, selector: str) -> Entity:
     """The active entity with an id, name or alias.
 
     Among several matches, the user's own win, then pinned ones, then the most recently updated.
@@ -129,23 +130,23 @@ async def resolve(tx: Tx, graph_ids: Sequence[int], selector: str) -> Entity:
     entity_id = find_id(selector)
     name = canonical(selector)
     if entity_id is not None:
-        one = await entities.by_id(tx, graph_ids, entity_id)
+        one = await entities.by_id(tx, readable, entity_id)
         found = [] if one is None or one.archived_at is not None else [one]
     else:
-        found = (await entities.named(tx, graph_ids, [name]))[name]
+        found = (await entities.named(tx, readable, [name]))[name]
         found.sort(key=lambda each: (each.pinned_at is not None, each.updated_at), reverse=True)
         if len(found) > 1:
             own = await entities.of_users(tx, [each.id for each in found])
             found.sort(key=lambda each: each.id not in own)
     if not found:
-        near = [] if entity_id else await _near_names(tx, graph_ids, name)
+        near = [] if entity_id else await _near_names(tx, readable, name)
         raise NotFound("Entity not found" + (f"; similar names: {', '.join(near)}" if near else ""))
     return found[0]
 
 
-async def _near_names(tx: Tx, graph_ids: Sequence[int], name: str) -> list[str]:
+async def _near_names(tx: Tx, readable: Graphs, name: str) -> list[str]:
     """Names that contain `name` or one of its words, then those that are spelled alike."""
-    found = await outlines.candidate_names(tx, graph_ids, name, NEAR_CANDIDATES) if name else []
+    found = await outlines.candidate_names(tx, readable, name, NEAR_CANDIDATES) if name else []
     known = {canonical(each): each for each in found}
     words = set(name.split())
     near = [each for each in known if name in each or not words.isdisjoint(each.split())]
@@ -154,28 +155,28 @@ async def _near_names(tx: Tx, graph_ids: Sequence[int], name: str) -> list[str]:
     return [known[each] for each in dict.fromkeys(near)][:MAX_NEAR]
 
 
-async def summary(tx: Tx, graph_ids: Sequence[int], selector: str) -> EntitySummary:
+async def summary(tx: Tx, readable: Graphs, selector: str) -> EntitySummary:
     """An entity with its counts of aspects, claims and links. Raises NotFound."""
-    entity = await resolve(tx, graph_ids, selector)
-    (found,) = await outlines.summaries(tx, graph_ids, [entity.id])
+    entity = await resolve(tx, readable, selector)
+    (found,) = await outlines.summaries(tx, readable, [entity.id])
     return found
 
 
 async def outline(
     tx: Tx,
-    graph_ids: Sequence[int],
+    readable: Graphs,
     selector: str,
     aspect: str | None = None,
     group: str | None = None,
     as_of: datetime | None = None,
 ) -> Outline:
     """An entity with its aspects and slots, optionally of one aspect or group. Raises NotFound."""
-    entity = await resolve(tx, graph_ids, selector)
-    known = await entities.aspects(tx, graph_ids, [entity.id])
+    entity = await resolve(tx, readable, selector)
+    known = await entities.aspects(tx, readable, [entity.id])
     chosen = [each for each in known if each.archived_at is None]
     if aspect is not None:
         chosen = [choose_aspect(known, aspect)]
-    slots = await outlines.slots(tx, graph_ids, [each.id for each in chosen], as_of)
+    slots = await outlines.slots(tx, readable, [each.id for each in chosen], as_of)
     if group is not None:
         slots = [each for each in slots if each.group_key == slot_key(group, "group")]
     return Outline(
@@ -185,7 +186,7 @@ async def outline(
 
 async def claims(
     tx: Tx,
-    graph_ids: Sequence[int],
+    readable: Graphs,
     selector: str,
     aspect: str,
     *,
@@ -199,11 +200,11 @@ async def claims(
     offset: int = 0,
 ) -> ClaimPage:
     """The values of an aspect, of a group, or of one claim. Raises NotFound."""
-    entity = await resolve(tx, graph_ids, selector)
-    chosen = choose_aspect(await entities.aspects(tx, graph_ids, [entity.id]), aspect)
+    entity = await resolve(tx, readable, selector)
+    chosen = choose_aspect(await entities.aspects(tx, readable, [entity.id]), aspect)
     found = await outlines.claims(
         tx,
-        graph_ids,
+        readable,
         chosen.id,
         group_key=slot_key(group, "group"),
         claim_key=slot_key(claim, "claim"),
@@ -214,13 +215,13 @@ async def claims(
         limit=limit,
         offset=offset,
     )
-    made = await proposals.by_ids(tx, graph_ids, [each.proposal_id for each in found])
+    made = await proposals.by_ids(tx, readable, [each.proposal_id for each in found])
     return ClaimPage(entity, chosen, found, made)
 
 
 async def claim_record(
     tx: Tx,
-    graph_ids: Sequence[int],
+    readable: Graphs,
     selector: str,
     aspect: str,
     group: str,
@@ -231,7 +232,7 @@ async def claim_record(
     """The latest values of a claim, with contradictions and assertions. Raises NotFound."""
     page = await claims(
         tx,
-        graph_ids,
+        readable,
         selector,
         aspect,
         group=group,
@@ -246,23 +247,23 @@ async def claim_record(
     ids = [each.id for each in page.claims]
     return ClaimRecord(
         page,
-        await contradictions(tx, graph_ids, claims=ids, limit=MAX_VALUES),
-        await assertions.page(tx, graph_ids, claims=ids, limit=MAX_VALUES),
+        await contradictions(tx, readable, claims=ids, limit=MAX_VALUES),
+        await assertions.page(tx, readable, claims=ids, limit=MAX_VALUES),
     )
 
 
 async def expand(
     tx: Tx,
-    graph_ids: Sequence[int],
+    readable: Graphs,
     selector: str,
     aspect: str | None,
     max_tokens: int,
     as_of: datetime | None = None,
 ) -> Expansion:
     """The claims and links of an entity that are current, or were at `as_of`. Raises NotFound."""
-    found = await outline(tx, graph_ids, selector, aspect)
+    found = await outline(tx, readable, selector, aspect)
     aspects = {each.id: each for each, _ in found.aspects}
-    known = await active(tx, graph_ids, [*aspects], as_of)
+    known = await active(tx, readable, [*aspects], as_of)
     known.sort(
         key=lambda each: (each.kind != "constraint", -each.importance, -each.version, each.id)
     )
@@ -274,16 +275,16 @@ async def expand(
             room -= size
             kept.append((aspects[claim.aspect_id], claim))
     near = await outlines.links(
-        tx, graph_ids, found.entity.id, incoming=True, outgoing=True, as_of=as_of
+        tx, readable, found.entity.id, incoming=True, outgoing=True, as_of=as_of
     )
     return Expansion(found.entity, kept, near, len(known) - len(kept), room)
 
 
-async def hygiene(tx: Tx, graph_ids: Sequence[int], limit: int) -> HygieneReport:
+async def hygiene(tx: Tx, readable: Graphs, limit: int) -> HygieneReport:
     """Find duplicate names, and recently updated entities that are empty or have invalid names."""
-    latest = await outlines.ranked(tx, graph_ids, latest=True, limit=max(4 * limit, 100))
+    latest = await outlines.ranked(tx, readable, latest=True, limit=max(4 * limit, 100))
     suspicious = []
-    for each in await outlines.summaries(tx, graph_ids, latest):
+    for each in await outlines.summaries(tx, readable, latest):
         reason = refusal_of_name(each.entity.name, each.entity.entity_type)
         if reason is None and not (
             each.attributes
@@ -296,12 +297,12 @@ async def hygiene(tx: Tx, graph_ids: Sequence[int], limit: int) -> HygieneReport
             reason = "nothing_known"
         if reason is not None:
             suspicious.append((each, reason))
-    return HygieneReport(suspicious[:limit], await outlines.same_names(tx, graph_ids, limit))
+    return HygieneReport(suspicious[:limit], await outlines.same_names(tx, readable, limit))
 
 
 async def links(
     tx: Tx,
-    graph_ids: Sequence[int],
+    readable: Graphs,
     selector: str,
     *,
     incoming: bool,
@@ -309,24 +310,24 @@ async def links(
     as_of: datetime | None = None,
 ) -> tuple[Entity, list[NamedLink]]:
     """An entity with its links. Raises NotFound."""
-    entity = await resolve(tx, graph_ids, selector)
+    entity = await resolve(tx, readable, selector)
     found = await outlines.links(
-        tx, graph_ids, entity.id, incoming=incoming, outgoing=outgoing, as_of=as_of
+        tx, readable, entity.id, incoming=incoming, outgoing=outgoing, as_of=as_of
     )
     return entity, found
 
 
-async def link_record(tx: Tx, graph_ids: Sequence[int], link_id: bytes) -> LinkRecord:
+async def link_record(tx: Tx, readable: Graphs, link_id: bytes) -> LinkRecord:
     """A link with its history, also an archived one. Raises NotFound."""
-    link = await entity_links.by_id(tx, graph_ids, link_id)
+    link = await entity_links.by_id(tx, readable, link_id)
     if link is None:
         raise NotFound("Link not found")
-    events = await entity_links.history(tx, graph_ids, link_id)
-    made = await proposals.by_ids(tx, graph_ids, [each.proposal_id for each in events])
+    events = await entity_links.history(tx, readable, link_id)
+    made = await proposals.by_ids(tx, readable, [each.proposal_id for each in events])
     return LinkRecord(link, events, made)
 
 
-async def aliases(tx: Tx, graph_ids: Sequence[int], selector: str) -> tuple[Entity, list[Alias]]:
+async def aliases(tx: Tx, readable: Graphs, selector: str) -> tuple[Entity, list[Alias]]:
     """An entity with its aliases. Raises NotFound."""
-    entity = await resolve(tx, graph_ids, selector)
-    return entity, await entities.aliases(tx, entity.id)
+    entity = await resolve(tx, readable, selector)
+    return entity, await entities.aliases(tx, readable, entity.id)

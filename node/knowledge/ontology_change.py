@@ -103,6 +103,15 @@ class OntologyChange:
         """
         return self.source is not None and self.has_evidence
 
+    @property
+    def source_id(self) -> MemoryId | None:
+        """The text that decides who sees the names which it gives: a private one, if it has any."""
+        if self.source is None:
+            return None
+        sources = (self.source, *self.other_sources)
+        private = (each for each in sources if each.visibility is not Visibility.GLOBAL)
+        return next(private, self.source).id
+
     async def entity(self, selector: str) -> Entity:
         """The active entity with an id, name or alias. Raises NotFound, Conflict for several."""
         entity_id = find_id(selector)
@@ -139,7 +148,9 @@ class OntologyChange:
             if not found:
                 return await self._new_entity(name, entity_type, description)
         entity = _only(found, selector)
-        changed = replace(entity, description=description or entity.description)
+        changed = entity
+        if description and description != entity.description:
+            changed = replace(entity, description=description, source_id=self.source_id)
         if entity_type != UNKNOWN and find_id(selector) is None:
             changed = replace(changed, entity_type=entity_type)
         if changed != entity:
@@ -153,6 +164,7 @@ class OntologyChange:
             canonical_name=canonical(name),
             entity_type=entity_type,
             description=description,
+            source_id=self.source_id,
             proposal_id=self.proposal_id,
             created_at=self.now,
             updated_at=self.now,

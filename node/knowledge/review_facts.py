@@ -34,6 +34,7 @@ from storage.filters import Filters
 from storage.model import AgentProfile, Memory, find_id, id_text
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import graphs, outlines, proposals
+from storage.rows.knowledge.graphs import Graphs
 from storage.rows.knowledge.proposals import PENDING, Proposal
 from storage.text.entity_names import GENERAL, UNKNOWN, canonical, key_form
 
@@ -186,13 +187,11 @@ async def consolidate(
     `model` adds merges of differently named entities, and supersessions.
     """
 
-    async def look(
-        tx: Tx, graph_ids: tuple[int, ...]
-    ) -> tuple[list[Proposal], list[ChangeRequest]]:
+    async def look(tx: Tx, readable: Graphs) -> tuple[list[Proposal], list[ChangeRequest]]:
         pending = await proposals.page(
-            tx, graph_ids, status=PENDING, operation=None, limit=limit, offset=0
+            tx, readable, status=PENDING, operation=None, limit=limit, offset=0
         )
-        same = await outlines.same_names(tx, graph_ids, limit)
+        same = await outlines.same_names(tx, readable, limit)
         merges = [merge for each in same if (merge := _merge(each, actor)) is not None]
         known = [each.payload for each in pending if each.operation == "merge_entities"]
         return pending, [each for each in merges if each.payload not in known]

@@ -26,6 +26,7 @@ from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import AgentProfile, Memory, id_text
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import entities, proposals
+from storage.rows.knowledge.graphs import Graphs
 from storage.rows.knowledge.proposals import PENDING, Proposal
 from storage.rows.memory import memories
 from storage.text.entity_names import UNKNOWN, canonical
@@ -84,7 +85,7 @@ def by_rules(texts: Sequence[Memory]) -> list[SourcedFact]:
 
 
 async def without_known_entities(
-    tx: Tx, graph_ids: Sequence[int], facts: Sequence[SourcedFact], *, only_news: bool
+    tx: Tx, readable: Graphs, facts: Sequence[SourcedFact], *, only_news: bool
 ) -> list[SourcedFact]:
     """Leave out entities that exist with another type, since a second one would be ambiguous.
 
@@ -93,10 +94,10 @@ async def without_known_entities(
     names = {canonical(each.fact.payload.get("name", "")) for each in facts} - {""}
     known = {
         name: {each.entity_type for each in same}
-        for name, same in (await entities.named(tx, graph_ids, names)).items()
+        for name, same in (await entities.named(tx, readable, names)).items()
     }
     if only_news and names:
-        for name, entity_type in await proposals.pending_entities(tx, graph_ids):
+        for name, entity_type in await proposals.pending_entities(tx, readable):
             known.setdefault(canonical(name), set()).add(entity_type)
 
     def is_wanted(fact: FoundFact) -> bool:

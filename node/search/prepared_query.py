@@ -16,7 +16,7 @@ from storage.hot.access_mask import AccessMask, UserMask
 from storage.hot.residents import SOME_USER
 from storage.model import AgentId, MemoryKind, Resident, Viewer
 from storage.text.question import NO_QUESTION, Question
-from storage.users import UserView
+from storage.users import NEW_USER, UserView
 
 MAX_MASKS = 256
 """Maximum cached access masks; the cache is cleared when it is full."""
@@ -112,7 +112,7 @@ class AccessMasks:
         )
         pair = self._pairs.get(key)
         if pair is None:
-            general = replace(viewer, users=UserView(general=viewer.users.general))
+            general = replace(viewer, users=NEW_USER._replace(general=viewer.users.general))
             personal = replace(viewer, users=UserView(SOME_USER, general=False))
             pair = self._pairs[key] = (
                 self._cached_mask(prepared, general),

@@ -21,7 +21,7 @@ from storage.row_table import is_ordered
 from storage.rows.memory import memories
 from storage.rows.memory.memories import FoundRow
 from storage.rows.search import cold_rows, full_text, neighbours
-from storage.users import GENERAL
+from storage.users import GENERAL, NEW_USER
 from storage.words.bm25 import term_weights
 
 MIN_NEAREST_TURNS: Final = 40
@@ -76,7 +76,8 @@ class FoundRows:
         viewer = self._prepared.viewer
         rows: list[FoundRow] = []
         if viewer.users.general:
-            rows += await self._nearest_general(replace(viewer, users=GENERAL), filters, limit)
+            general = replace(viewer, users=GENERAL if viewer.user_id is None else NEW_USER)
+            rows += await self._nearest_general(general, filters, limit)
         if viewer.users != GENERAL:
             own = replace(viewer, users=viewer.users._replace(general=False))
             rows += await self._search_exactly(own, filters, limit)

@@ -64,7 +64,8 @@ class Selection:
         self._superseded = superseded
         self._only_cold = only_cold
         users = viewer.users
-        rights = RIGHTS_WITHOUT_USERS(viewer), users.general, users.all_users
+        has_user = users.user_id is not None
+        rights = RIGHTS_WITHOUT_USERS(viewer), has_user, users.general, users.all_users
         self._key = *rights, filters.agents, superseded, only_cold
         is_filtered = filters.has_other_filters
         self._labels = required_labels(filters) if is_filtered else []
@@ -94,6 +95,8 @@ class Selection:
         views = segment.views
         is_personal = segment.owners[:, 2] & PERSONAL > 0
         shared = allowed & np.where(is_personal, users.all_users, users.general)
+        if users.user_id is not None:
+            shared &= segment.owners[:, 2] & GLOBAL > 0
         counts = segment.counts
         if self._only_cold:
             classes = segment.classes[segment.marks.is_cold]

@@ -40,6 +40,7 @@ from storage.errors import NotFound
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import assertions, claims
 from storage.rows.knowledge.assertions import Assertion
+from storage.rows.knowledge.graphs import Graphs
 
 MAX_VERSIONS: Final = 200
 
@@ -276,11 +277,11 @@ async def explain_claim(call: Call, given: ClaimInput) -> ClaimExplanation:
 async def list_assertions(call: Call, given: AssertionListInput) -> AssertionPage:
     """Assertions about entities, the newest first."""
 
-    async def find(tx: Tx, graph_ids: tuple[int, ...]) -> list[Assertion]:
-        entity = given.entity and await navigation.resolve(tx, graph_ids, given.entity)
+    async def find(tx: Tx, readable: Graphs) -> list[Assertion]:
+        entity = given.entity and await navigation.resolve(tx, readable, given.entity)
         return await assertions.page(
             tx,
-            graph_ids,
+            readable,
             id=given.assertion,
             entity_id=entity.id if entity else None,
             predicate=given.predicate,

@@ -53,6 +53,7 @@ from node.knowledge.operations.results import (
 from storage.model import id_text, iso_time
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import outlines
+from storage.rows.knowledge.graphs import Graphs
 from storage.rows.knowledge.outlines import EntitySummary, SlotSummary
 from storage.text.entity_names import ENTITY_TYPES, canonical
 
@@ -350,7 +351,7 @@ class AliasList(CamelResult):
 async def read_graph(
     call: Call,
     given: GraphInput,
-    work: Callable[Concatenate[Tx, tuple[int, ...], P], Awaitable[R]],
+    work: Callable[Concatenate[Tx, Graphs, P], Awaitable[R]],
     *args: P.args,
     **kwargs: P.kwargs,
 ) -> R:
@@ -371,17 +372,17 @@ async def list_entities(call: Call, given: EntityListInput) -> list[EntitySummar
     if given.type is not None:
         check_entity_type(call.services.writing, given.type, "type")
 
-    async def find(tx: Tx, graph_ids: tuple[int, ...]) -> list[EntitySummary]:
+    async def find(tx: Tx, readable: Graphs) -> list[EntitySummary]:
         ids = await outlines.ranked(
             tx,
-            graph_ids,
+            readable,
             types=() if given.type is None else [given.type],
             part=None if given.q is None else canonical(given.q),
             pinned=given.pinned,
             limit=given.limit,
             offset=given.offset,
         )
-        return await outlines.summaries(tx, graph_ids, ids)
+        return await outlines.summaries(tx, readable, ids)
 
     return await read_graph(call, given, find)
 
@@ -515,13 +516,13 @@ async def expand_entity(call: Call, given: ExpandInput) -> Expansion:
     agent = call.viewer(given.agent_id)
     now = call.services.index.now()
 
-    async def find(tx: Tx, graph_ids: tuple[int, ...]) -> Expansion:
+    async def find(tx: Tx, readable: Graphs) -> Expansion:
         found = await navigation.expand(
-            tx, graph_ids, given.entity, given.aspect, given.max_tokens, given.as_of
+            tx, readable, given.entity, given.aspect, given.max_tokens, given.as_of
         )
         if given.aspect is not None or given.as_of is not None:
             return found
-        around = await context_of(tx, graph_ids, agent, found.entity, now, found.room)
+        around = await context_of(tx, readable, agent, found.entity, now, found.room)
         return structs.replace(found, context=around)
 
     return await read_graph(call, given, find)

@@ -28,6 +28,7 @@ from storage.errors import InvalidInput, NotFound
 from storage.model import id_text
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import feedback
+from storage.rows.knowledge.graphs import Graphs
 
 RANGES: Final = {"last_week": timedelta(days=7), "last_month": timedelta(days=30)}
 
@@ -110,9 +111,9 @@ async def expand_sessions(call: Call, given: EntitySessionsInput) -> EntitySessi
     since = now - RANGES[given.time_range] if given.time_range else given.since
     key = None if given.session is None else normal_label(given.session, "session")
 
-    async def find(tx: Tx, graph_ids: tuple[int, ...]) -> EntitySessions:
+    async def find(tx: Tx, readable: Graphs) -> EntitySessions:
         try:
-            entity = await navigation.resolve(tx, graph_ids, given.entity)
+            entity = await navigation.resolve(tx, readable, given.entity)
         except NotFound:
             return EntitySessions(given.entity, [], 0)
         found = await summarised_sessions(tx, agent, entity, now, given.max_results, key, since)

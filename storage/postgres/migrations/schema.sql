@@ -508,6 +508,37 @@ CREATE FUNCTION public.is_general(user_id text) RETURNS boolean
     SELECT num_nonnulls(user_id) < 1
 $$;
 
+CREATE FUNCTION public.is_global_aspect(aspect bytea) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM entity_attributes c WHERE c.aspect_id = aspect AND is_global_text(c.id))
+        OR NOT EXISTS (SELECT FROM entity_attributes c WHERE c.aspect_id = aspect);
+END $$;
+
+CREATE FUNCTION public.is_global_entity(entity bytea, source bytea) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    RETURN is_global_text(source) OR EXISTS (SELECT FROM texts_about(entity) t WHERE is_global_text(t));
+END $$;
+
+CREATE FUNCTION public.is_global_text(text_id bytea) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    RETURN text_id IS NULL OR EXISTS (SELECT FROM memories m WHERE m.id = text_id AND m.visibility = 'global');
+END $$;
+
 CREATE TABLE public.erasure_holds (
     hold_id bigint NOT NULL,
     scope_id bigint,
@@ -810,6 +841,7 @@ CREATE FUNCTION public.memory_visible(m public.live_rows, reader bytea, policy t
     LANGUAGE sql STABLE
     AS $$
     SELECT user_visible(m.user_id, reader_user, general, all_users)
+       AND (reader_user IS NULL OR m.user_id IS NOT NULL OR m.visibility = 'global')
        AND (m.expires_at IS NULL OR m.expires_at > now)
        AND (with_superseded OR m.superseded_by IS NULL)
        AND m.visibility <> 'archived'
@@ -1090,6 +1122,20 @@ BEGIN
     RETURN NEW;
 END $$;
 
+CREATE FUNCTION public.texts_about(entity bytea) RETURNS SETOF bytea
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT n.memory_id::bytea FROM memory_entity_mentions n WHERE n.entity_id = entity
+    UNION ALL
+    SELECT c.id FROM entity_aspects p JOIN entity_attributes c ON c.aspect_id = p.id WHERE p.entity_id = entity
+    UNION ALL
+    SELECT d.memory_id FROM entity_dependencies d WHERE d.source_entity_id = entity
+    UNION ALL
+    SELECT d.memory_id FROM entity_dependencies d WHERE d.target_entity_id = entity
+    UNION ALL
+    SELECT a.id FROM epistemic_assertions a WHERE a.entity_id = entity
+$$;
+
 CREATE FUNCTION public.true_at(created_at timestamp with time zone, superseded_at timestamp with time zone, as_of timestamp with time zone) RETURNS boolean
     LANGUAGE sql STABLE
     AS $$
@@ -1262,7 +1308,8 @@ CREATE TABLE public.entities (
     mentions integer DEFAULT 0 NOT NULL,
     summary_id bytea,
     last_synthesized_at timestamp with time zone,
-    dreamed_claims text
+    dreamed_claims text,
+    source_id bytea
 );
 ALTER TABLE ONLY public.entities ALTER COLUMN description SET STATISTICS 0;
 ALTER TABLE ONLY public.entities ALTER COLUMN archive_reason SET STATISTICS 0;
@@ -1430,7 +1477,8 @@ CREATE TABLE public.entity_aliases (
     alias text NOT NULL,
     canonical_alias text NOT NULL,
     proposal_id public.id16 NOT NULL,
-    created_at timestamp with time zone NOT NULL
+    created_at timestamp with time zone NOT NULL,
+    source_id bytea
 );
 
 CREATE TABLE public.entity_aspects (

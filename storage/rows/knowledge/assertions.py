@@ -11,6 +11,7 @@ from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge.entities import from_record
+from storage.rows.knowledge.graphs import Graphs
 
 SQL = load("assertions")
 
@@ -64,7 +65,7 @@ async def add(
 
 async def page(
     tx: Tx,
-    graphs: Sequence[int],
+    graphs: Graphs,
     *,
     id: MemoryId | None = None,
     entity_id: bytes | None = None,
@@ -78,7 +79,7 @@ async def page(
     """Assertions in these knowledge graphs (ids), newest first; a filter of None matches all."""
     rows = await tx.fetch(
         SQL.assertions_page,
-        graphs=list(graphs),
+        **graphs.arguments,
         id=id,
         entity_id=entity_id,
         claims=None if claims is None else list(claims),

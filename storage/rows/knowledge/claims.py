@@ -15,6 +15,7 @@ from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge.entities import from_record, write
+from storage.rows.knowledge.graphs import Graphs
 from storage.text.calendar_dates import CalendarDate, end_moment, first_moment, is_date
 
 SQL = load("claims")
@@ -107,42 +108,40 @@ async def add(tx: Tx, graph: int, rows: Collection[Claim]) -> None:
     await write(tx, SQL.insert_claims, rows, graph=graph)
 
 
-async def by_id(tx: Tx, graphs: Sequence[int], claim_id: MemoryId) -> Claim | None:
+async def by_id(tx: Tx, graphs: Graphs, claim_id: MemoryId) -> Claim | None:
     """A claim in any state."""
-    row = await tx.fetchrow(SQL.claim_by_id, id=claim_id, graphs=list(graphs))
+    row = await tx.fetchrow(SQL.claim_by_id, id=claim_id, graphs=graphs.ids)
     return None if row is None else from_record(Claim, row)
 
 
-async def stated_in(tx: Tx, graphs: Sequence[int], source: MemoryId) -> list[Claim]:
+async def stated_in(tx: Tx, graphs: Graphs, source: MemoryId) -> list[Claim]:
     """The current claims that quote a text."""
-    rows = await tx.fetch(SQL.stated_in, source=source, graphs=list(graphs))
+    rows = await tx.fetch(SQL.stated_in, source=source, graphs=graphs.ids)
     return [from_record(Claim, row) for row in rows]
 
 
 async def in_slots(
-    tx: Tx, graphs: Sequence[int], aspects: Collection[bytes], keys: Collection[str]
+    tx: Tx, graphs: Graphs, aspects: Collection[bytes], keys: Collection[str]
 ) -> list[Claim]:
     """The active claims and the newest claim of each slot with these aspects and keys.
 
     The newest version comes first.
     """
-    rows = await tx.fetch(
-        SQL.values_of, graphs=list(graphs), aspects=list(aspects), keys=list(keys)
-    )
+    rows = await tx.fetch(SQL.values_of, graphs=graphs.ids, aspects=list(aspects), keys=list(keys))
     return [from_record(Claim, row) for row in rows]
 
 
-async def history(tx: Tx, graphs: Sequence[int], slot: Slot) -> list[Claim]:
+async def history(tx: Tx, graphs: Graphs, slot: Slot) -> list[Claim]:
     """The active and superseded values of a slot, in the order in which they became true."""
-    rows = await tx.fetch(SQL.history_of, graphs=list(graphs), **msgspec.structs.asdict(slot))
+    rows = await tx.fetch(SQL.history_of, graphs=graphs.ids, **msgspec.structs.asdict(slot))
     return [from_record(Claim, row) for row in rows]
 
 
 async def active(
-    tx: Tx, graphs: Sequence[int], aspects: Sequence[bytes], as_of: datetime | None = None
+    tx: Tx, graphs: Graphs, aspects: Sequence[bytes], as_of: datetime | None = None
 ) -> list[Claim]:
     """The claims of the given aspects that are active, or were at `as_of`."""
-    rows = await tx.fetch(SQL.active_of, graphs=list(graphs), aspects=list(aspects), as_of=as_of)
+    rows = await tx.fetch(SQL.active_of, **graphs.arguments, aspects=list(aspects), as_of=as_of)
     return [from_record(Claim, row) for row in rows]
 
 
@@ -198,7 +197,7 @@ async def add_contradictions(tx: Tx, graph: int, rows: Collection[NewContradicti
 
 async def contradictions(
     tx: Tx,
-    graphs: Sequence[int],
+    graphs: Graphs,
     *,
     id: bytes | None = None,
     claims: Sequence[MemoryId] | None = None,
@@ -209,7 +208,7 @@ async def contradictions(
     """Contradictions, newest first; a filter of None matches all."""
     rows = await tx.fetch(
         SQL.contradictions,
-        graphs=list(graphs),
+        **graphs.arguments,
         id=id,
         claims=None if claims is None else list(claims),
         resolved=resolved,

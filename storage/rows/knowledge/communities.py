@@ -11,6 +11,7 @@ import msgspec
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge.entities import from_record
+from storage.rows.knowledge.graphs import Graphs
 
 SQL = load("communities")
 MAX_PAIRS: Final = 100_000
@@ -38,9 +39,9 @@ class Community(msgspec.Struct, frozen=True):
     updated_at: datetime
 
 
-async def changed(tx: Tx, graphs: Sequence[int]) -> dict[int, str]:
+async def changed(tx: Tx, graphs: Graphs) -> dict[int, str]:
     """Graphs whose links changed since the last detection, with a fingerprint for `replace`."""
-    rows = await tx.fetch(SQL.changed_links, graphs=list(graphs))
+    rows = await tx.fetch(SQL.changed_links, graphs=graphs.ids)
     return {row["graph_id"]: row["state"] for row in rows}
 
 
@@ -65,9 +66,9 @@ async def replace(
     await tx.execute(SQL.set_detected, graph=graph, state=state)
 
 
-async def page(tx: Tx, graphs: Sequence[int], limit: int, offset: int) -> list[Community]:
+async def page(tx: Tx, graphs: Graphs, limit: int, offset: int) -> list[Community]:
     """Communities, the largest first."""
     rows = await tx.fetch(
-        SQL.communities, graphs=list(graphs), names=MAX_NAMES, limit=limit, offset=offset
+        SQL.communities, **graphs.arguments, names=MAX_NAMES, limit=limit, offset=offset
     )
     return [from_record(Community, row) for row in rows]

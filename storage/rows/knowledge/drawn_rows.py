@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.rows.knowledge.graphs import Graphs
 
 SQL = load("drawn_rows")
 MAX_COUNTED: Final = 1_000
@@ -125,9 +126,9 @@ async def shared_graphs(
     return tuple(row["graph_id"] for row in rows)
 
 
-async def one_entity(tx: Tx, graphs: Sequence[int], entity_id: bytes) -> list[bytes]:
+async def one_entity(tx: Tx, graphs: Graphs, entity_id: bytes) -> list[bytes]:
     """The given id, if it is an active entity in one of these graphs."""
-    return [row["id"] for row in await tx.fetch(SQL.one_entity, graphs=list(graphs), id=entity_id)]
+    return [row["id"] for row in await tx.fetch(SQL.one_entity, **graphs.arguments, id=entity_id)]
 
 
 async def entities(tx: Tx, ids: Sequence[bytes]) -> list[DrawnEntity]:
@@ -136,9 +137,13 @@ async def entities(tx: Tx, ids: Sequence[bytes]) -> list[DrawnEntity]:
     return [DrawnEntity(*row.values()) for row in rows]
 
 
-async def aspects(tx: Tx, entity_ids: Sequence[bytes], limit: int) -> list[DrawnAspect]:
+async def aspects(
+    tx: Tx, graphs: Graphs, entity_ids: Sequence[bytes], limit: int
+) -> list[DrawnAspect]:
     """The aspects of each entity with the highest weights."""
-    rows = await tx.fetch(SQL.drawn_aspects, entities=list(entity_ids), limit=limit)
+    rows = await tx.fetch(
+        SQL.drawn_aspects, entities=list(entity_ids), foreign=graphs.foreign, limit=limit
+    )
     return [DrawnAspect(*row.values()) for row in rows]
 
 
@@ -150,21 +155,27 @@ async def claims(
     return [DrawnClaim(*row.values()) for row in rows]
 
 
-async def links(tx: Tx, entity_ids: Sequence[bytes], limit: int) -> list[DrawnLink]:
+async def links(tx: Tx, graphs: Graphs, entity_ids: Sequence[bytes], limit: int) -> list[DrawnLink]:
     """The strongest links between the given entities."""
-    rows = await tx.fetch(SQL.drawn_links, entities=list(entity_ids), limit=limit)
+    rows = await tx.fetch(
+        SQL.drawn_links, entities=list(entity_ids), foreign=graphs.foreign, limit=limit
+    )
     return [DrawnLink(*row.values()) for row in rows]
 
 
-async def network_entities(tx: Tx, graphs: Sequence[int], limit: int) -> list[NetworkEntity]:
+async def network_entities(tx: Tx, graphs: Graphs, limit: int) -> list[NetworkEntity]:
     """The most important entities of the given graphs."""
-    rows = await tx.fetch(SQL.network_entities, graphs=list(graphs), limit=limit)
+    rows = await tx.fetch(SQL.network_entities, **graphs.arguments, limit=limit)
     return [NetworkEntity(*row.values()) for row in rows]
 
 
-async def network_links(tx: Tx, entity_ids: Sequence[bytes], limit: int) -> list[NetworkLink]:
+async def network_links(
+    tx: Tx, graphs: Graphs, entity_ids: Sequence[bytes], limit: int
+) -> list[NetworkLink]:
     """The strongest links between the given entities."""
-    rows = await tx.fetch(SQL.network_links, entities=list(entity_ids), limit=limit)
+    rows = await tx.fetch(
+        SQL.network_links, entities=list(entity_ids), foreign=graphs.foreign, limit=limit
+    )
     return [NetworkLink(*row.values()) for row in rows]
 
 
@@ -176,8 +187,8 @@ async def assertions(
     return [DrawnAssertion(*row.values()) for row in rows]
 
 
-async def count_proposals(tx: Tx, graphs: Sequence[int], since: datetime) -> ProposalCounts:
+async def count_proposals(tx: Tx, graphs: Graphs, since: datetime) -> ProposalCounts:
     """The operations of the given graphs by state."""
-    row = await tx.fetchrow(SQL.count_proposals, graphs=list(graphs), since=since, most=MAX_COUNTED)
+    row = await tx.fetchrow(SQL.count_proposals, graphs=graphs.own, since=since, most=MAX_COUNTED)
     assert row is not None
     return ProposalCounts(*row.values())

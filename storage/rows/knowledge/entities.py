@@ -14,6 +14,7 @@ import msgspec
 
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import Query, load
+from storage.rows.knowledge.graphs import Graphs
 
 SQL = load("entities")
 
@@ -44,6 +45,8 @@ class Entity(Archivable):
     description: str | None = None
     pinned_at: datetime | None = None  # if set: listed first, and kept even when unused
     last_synthesized_at: datetime | None = None  # when its summary was last written
+    source_id: bytes | None = None
+    """The text that gave it its description, or else its name; see `Graphs.foreign`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,16 +94,16 @@ async def add(tx: Tx, graph: int, rows: Collection[Entity]) -> None:
     await write(tx, SQL.insert_entities, rows, graph=graph)
 
 
-async def by_id(tx: Tx, graphs: Sequence[int], entity_id: bytes) -> Entity | None:
+async def by_id(tx: Tx, graphs: Graphs, entity_id: bytes) -> Entity | None:
     """An entity, also an archived one."""
-    row = await tx.fetchrow(SQL.entity_by_id, id=entity_id, graphs=list(graphs))
+    row = await tx.fetchrow(SQL.entity_by_id, id=entity_id, **graphs.arguments)
     return None if row is None else from_record(Entity, row)
 
 
-async def named(tx: Tx, graphs: Sequence[int], names: Collection[str]) -> dict[str, list[Entity]]:
+async def named(tx: Tx, graphs: Graphs, names: Collection[str]) -> dict[str, list[Entity]]:
     """Active entities by canonical name, falling back to aliases."""
     found: dict[str, list[Entity]] = {name: [] for name in names}
-    for row in await tx.fetch(SQL.entities_named, graphs=list(graphs), names=list(names)):
+    for row in await tx.fetch(SQL.entities_named, **graphs.arguments, names=list(names)):
         same = found[row["wanted"]]
         if not (row["is_alias"] and same):
             same.append(from_record(Entity, row))
@@ -126,6 +129,7 @@ async def add_alias(
     alias: str,
     canonical_alias: str,
     proposal_id: bytes,
+    source_id: bytes | None,
     now: datetime,
 ) -> bool:
     """Insert an alias; False when an entity of the graph has it."""
@@ -137,6 +141,7 @@ async def add_alias(
         alias=alias,
         canonical_alias=canonical_alias,
         proposal_id=proposal_id,
+        source_id=source_id,
         now=now,
     )
     return row is not None
@@ -147,9 +152,9 @@ async def drop_alias(tx: Tx, entity_id: bytes, alias_id: bytes) -> bool:
     return await tx.execute(SQL.delete_alias, id=alias_id, entity_id=entity_id) > 0
 
 
-async def aliases(tx: Tx, entity_id: bytes) -> list[Alias]:
+async def aliases(tx: Tx, graphs: Graphs, entity_id: bytes) -> list[Alias]:
     """The aliases of an entity, by name."""
-    rows = await tx.fetch(SQL.aliases_of, entity_id=entity_id)
+    rows = await tx.fetch(SQL.aliases_of, entity_id=entity_id, foreign=graphs.foreign)
     return [from_record(Alias, row) for row in rows]
 
 
@@ -167,9 +172,9 @@ async def add_aspects(tx: Tx, graph: int, rows: Collection[Aspect]) -> None:
     await write(tx, SQL.insert_aspects, rows, graph=graph)
 
 
-async def aspects(tx: Tx, graphs: Sequence[int], of: Collection[bytes]) -> list[Aspect]:
+async def aspects(tx: Tx, graphs: Graphs, of: Collection[bytes]) -> list[Aspect]:
     """All aspects of the given entities by descending weight, archived ones included."""
-    rows = await tx.fetch(SQL.aspects_of, entities=list(of), graphs=list(graphs))
+    rows = await tx.fetch(SQL.aspects_of, entities=list(of), **graphs.arguments)
     return [from_record(Aspect, row) for row in rows]
 
 

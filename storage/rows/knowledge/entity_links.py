@@ -13,6 +13,7 @@ from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge.entities import from_record, write
+from storage.rows.knowledge.graphs import Graphs
 
 SQL = load("entity_links")
 SOURCE_ENDED = "Its source was superseded"
@@ -79,15 +80,15 @@ async def between(tx: Tx, ends: Collection[LinkKey]) -> dict[LinkKey, EntityLink
     return {each.key: each for each in found}
 
 
-async def by_id(tx: Tx, graphs: Sequence[int], link_id: bytes) -> EntityLink | None:
+async def by_id(tx: Tx, graphs: Graphs, link_id: bytes) -> EntityLink | None:
     """A link, also an archived one."""
-    row = await tx.fetchrow(SQL.link_by_id, id=link_id, graphs=list(graphs))
+    row = await tx.fetchrow(SQL.link_by_id, id=link_id, **graphs.arguments)
     return None if row is None else from_record(EntityLink, row)
 
 
-async def of_entity(tx: Tx, graphs: Sequence[int], entity_id: bytes) -> list[EntityLink]:
+async def of_entity(tx: Tx, graphs: Graphs, entity_id: bytes) -> list[EntityLink]:
     """All links from and to an entity, archived ones included."""
-    rows = await tx.fetch(SQL.links_of, entity_id=entity_id, graphs=list(graphs))
+    rows = await tx.fetch(SQL.links_of, entity_id=entity_id, graphs=graphs.ids)
     return [from_record(EntityLink, row) for row in rows]
 
 
@@ -102,9 +103,9 @@ async def exists(tx: Tx, source: bytes, target: bytes, link_type: str) -> bool:
     return bool(found)
 
 
-async def history(tx: Tx, graphs: Sequence[int], link_id: bytes) -> list[LinkEvent]:
+async def history(tx: Tx, graphs: Graphs, link_id: bytes) -> list[LinkEvent]:
     """The changes of a link, the oldest first."""
-    rows = await tx.fetch(SQL.history_of_link, id=link_id, graphs=list(graphs))
+    rows = await tx.fetch(SQL.history_of_link, id=link_id, graphs=graphs.own)
     return [from_record(LinkEvent, row) for row in rows]
 
 

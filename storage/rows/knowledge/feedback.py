@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from storage.model import EPOCH, MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.rows.knowledge.graphs import Graphs
 
 SQL = load("feedback")
 KEPT: Final = 100
@@ -71,16 +72,16 @@ async def compare(tx: Tx, graph: int, hits: Mapping[MemoryId, int], now: datetim
 
 
 async def comparisons(
-    tx: Tx, graphs: Sequence[int], since: datetime | None, fewest: int, limit: int
+    tx: Tx, graphs: Graphs, since: datetime | None, fewest: int, limit: int
 ) -> list[Comparisons]:
     """The entities with at least `fewest` comparisons, by ascending share of wins."""
     rows = await tx.fetch(
-        SQL.comparisons, graphs=list(graphs), since=since, fewest=fewest, limit=limit
+        SQL.comparisons, **graphs.arguments, since=since, fewest=fewest, limit=limit
     )
     return [Comparisons(*row) for row in rows]
 
 
-async def weights(tx: Tx, graphs: Sequence[int], since: datetime, bounds: Bounds) -> WeightCounts:
+async def weights(tx: Tx, graphs: Graphs, since: datetime, bounds: Bounds) -> WeightCounts:
     """How many aspects were confirmed since a time, and how many are at each bound."""
-    (row,) = await tx.fetch(SQL.weights, graphs=list(graphs), since=since, **bounds._asdict())
+    (row,) = await tx.fetch(SQL.weights, **graphs.arguments, since=since, **bounds._asdict())
     return WeightCounts(*row)

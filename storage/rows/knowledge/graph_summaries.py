@@ -10,6 +10,7 @@ from storage.model import AgentProfile, Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge.entities import Entity
+from storage.rows.knowledge.graphs import Graphs
 from storage.rows.memory.memories import from_row
 from storage.rows.memory.sessions import Session
 from storage.text.terms import all_of
@@ -45,22 +46,26 @@ async def set_for_graph(tx: Tx, graph: int, summary: MemoryId) -> MemoryId | Non
 
 
 async def current(
-    tx: Tx, graphs: Sequence[int], entities: Sequence[bytes], now: datetime
+    tx: Tx, graphs: Graphs, entities: Sequence[bytes], now: datetime
 ) -> list[GraphSummary]:
-    """The summaries of the graphs, then of those of the entities that are in them."""
-    rows = await tx.fetch(SQL.summaries, graphs=list(graphs), entities=list(entities), now=now)
+    """The summaries of the reader's own graphs, then of the entities in them. All are private."""
+    rows = await tx.fetch(SQL.summaries, graphs=graphs.own, entities=list(entities), now=now)
     return [GraphSummary(*row) for row in rows]
 
 
-async def last_dream(tx: Tx, graphs: Sequence[int]) -> datetime | None:
+async def last_dream(tx: Tx, graphs: Graphs) -> datetime | None:
     """When the last dreaming pass ran."""
-    at: datetime | None = await tx.fetchval(SQL.last_dream, graphs=list(graphs))
+    at: datetime | None = await tx.fetchval(SQL.last_dream, graphs=graphs.own)
     return at
 
 
-async def mentioning(tx: Tx, entity_id: bytes, now: datetime, limit: int) -> list[Memory]:
+async def mentioning(
+    tx: Tx, graphs: Graphs, entity_id: bytes, now: datetime, limit: int
+) -> list[Memory]:
     """Current memories that name an entity, other than claims and summaries."""
-    rows = await tx.fetch(SQL.mentioning, entity=entity_id, now=now, limit=limit)
+    rows = await tx.fetch(
+        SQL.mentioning, entity=entity_id, foreign=graphs.foreign, now=now, limit=limit
+    )
     return [*map(from_row, rows)]
 
 

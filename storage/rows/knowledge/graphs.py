@@ -1,13 +1,12 @@
 """Rows of `graphs`: the knowledge graph of one agent and end user in one project and epoch.
 
-Every row of the graph's other tables has a `graph_id`, so these ids alone decide which rows a
-request may read and which ones an erasure removes. A call for a user reads that user's graph and
-the general one, but changes only the user's, so nothing that a user says can reach another.
+Every row of the graph's other tables has a `graph_id`, so these ids decide which rows a request
+may read and which ones an erasure removes. A call for a user reads that user's graph and the
+general one, but changes only the user's, so nothing that a user says can reach another.
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -16,27 +15,47 @@ from storage.model import AgentId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.deletion.scopes import Epochs
-from storage.users import UserId, UserView
+from storage.users import UserId
 
 SQL = load("graphs")
+
+
+class Graphs(msgspec.Struct, frozen=True):
+    """The graphs that a request may read."""
+
+    ids: tuple[int, ...]
+    foreign: tuple[int, ...] = ()
+    """Those of them that are not the reader's: a colleague's, and for a user the general ones.
+
+    The reader sees nothing there that comes from private texts alone.
+    """
+
+    @property
+    def own(self) -> tuple[int, ...]:
+        return tuple(each for each in self.ids if each not in self.foreign)
+
+    @property
+    def arguments(self) -> dict[str, Any]:
+        """The parameters of a query that leaves out what the reader may not see."""
+        return {"graphs": self.ids, "foreign": self.foreign}
 
 
 class OpenGraphs(msgspec.Struct, frozen=True):
     """The graphs that a request may read, and the one that its new rows belong to."""
 
-    readable: tuple[int, ...]
+    readable: Graphs
     current: int
 
 
-async def readable(tx: Tx, viewer: Viewer) -> tuple[int, ...]:
+async def readable(tx: Tx, viewer: Viewer) -> Graphs:
     """The graphs of an agent, without those of erased scopes and of projects that the node left."""
-    return tuple(await tx.fetchval(SQL.open_graphs, **viewer_arguments(viewer)))
+    ((ids, foreign),) = await tx.fetch(SQL.open_graphs, **viewer_arguments(viewer))
+    return Graphs(tuple(ids), tuple(foreign))
 
 
 async def own(tx: Tx, viewer: Viewer) -> tuple[int, ...]:
     """The readable graphs that the viewer may change: for a user, not the general one."""
-    alone = UserView(viewer.user_id, general=viewer.user_id is None)
-    return await readable(tx, replace(viewer, users=alone))
+    return (await readable(tx, viewer)).own
 
 
 def viewer_arguments(viewer: Viewer) -> dict[str, Any]:
@@ -71,7 +90,7 @@ async def lock(tx: Tx, viewer: Viewer, epochs: Epochs) -> OpenGraphs:
     await tx.execute(SQL.ensure_graph, **current)
     rows = await tx.fetch(SQL.lock_graphs, **current)
     (newest,) = (row["graph_id"] for row in rows if row["is_current"])
-    return OpenGraphs(tuple({newest, *await own(tx, viewer)}), newest)
+    return OpenGraphs(Graphs(tuple({newest, *await own(tx, viewer)})), newest)
 
 
 async def lock_user(tx: Tx, agent_id: AgentId, user_id: UserId | None) -> None:

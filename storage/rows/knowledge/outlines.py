@@ -15,6 +15,7 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge.claims import Claim
 from storage.rows.knowledge.entities import Entity, from_record
+from storage.rows.knowledge.graphs import Graphs
 from storage.rows.knowledge.tasks import Task
 
 SQL = load("outlines")
@@ -96,15 +97,15 @@ class GraphTotals(msgspec.Struct, frozen=True):
     """The mean weight of aspects; a weight, 0 to 1, orders the aspects of an entity."""
 
 
-async def candidate_names(tx: Tx, graphs: Sequence[int], name: str, limit: int) -> list[str]:
+async def candidate_names(tx: Tx, graphs: Graphs, name: str, limit: int) -> list[str]:
     """Names of active entities: those that overlap a canonical name, then the most mentioned."""
-    rows = await tx.fetch(SQL.candidate_names, graphs=list(graphs), name=name, limit=limit)
+    rows = await tx.fetch(SQL.candidate_names, **graphs.arguments, name=name, limit=limit)
     return [row["name"] for row in rows]
 
 
 async def ranked(
     tx: Tx,
-    graphs: Sequence[int],
+    graphs: Graphs,
     *,
     types: Sequence[str] = (),
     part: str | None = None,
@@ -121,7 +122,7 @@ async def ranked(
     """
     rows = await tx.fetch(
         SQL.ranked_entities,
-        graphs=list(graphs),
+        **graphs.arguments,
         types=list(types) or None,
         part=part,
         pinned=pinned,
@@ -133,9 +134,9 @@ async def ranked(
     return [row["id"] for row in rows]
 
 
-async def summaries(tx: Tx, graphs: Sequence[int], ids: Sequence[bytes]) -> list[EntitySummary]:
+async def summaries(tx: Tx, graphs: Graphs, ids: Sequence[bytes]) -> list[EntitySummary]:
     """Entities with the counts of their related rows, in the order of `ids`."""
-    rows = await tx.fetch(SQL.entity_summaries, graphs=list(graphs), ids=list(ids))
+    rows = await tx.fetch(SQL.entity_summaries, **graphs.arguments, ids=list(ids))
     counts = ("aspects", "attributes", "constraints", "incoming", "outgoing", "mentions")
     return [
         EntitySummary(
@@ -148,18 +149,18 @@ async def summaries(tx: Tx, graphs: Sequence[int], ids: Sequence[bytes]) -> list
 
 
 async def slots(
-    tx: Tx, graphs: Sequence[int], aspects: Sequence[bytes], as_of: datetime | None = None
+    tx: Tx, graphs: Graphs, aspects: Sequence[bytes], as_of: datetime | None = None
 ) -> list[SlotSummary]:
     """The slots of the given aspects by group and claim key."""
     rows = await tx.fetch(
-        SQL.slots_of, graphs=list(graphs), aspects=list(aspects), preview=PREVIEW, as_of=as_of
+        SQL.slots_of, **graphs.arguments, aspects=list(aspects), preview=PREVIEW, as_of=as_of
     )
     return [from_record(SlotSummary, row) for row in rows]
 
 
 async def claims(
     tx: Tx,
-    graphs: Sequence[int],
+    graphs: Graphs,
     aspect_id: bytes,
     *,
     group_key: str | None = None,
@@ -174,7 +175,7 @@ async def claims(
     """Claims of an aspect, newest first; a filter of None matches all."""
     rows = await tx.fetch(
         SQL.claims_page,
-        graphs=list(graphs),
+        **graphs.arguments,
         aspect_id=aspect_id,
         group_key=group_key,
         claim_key=claim_key,
@@ -190,7 +191,7 @@ async def claims(
 
 async def links(
     tx: Tx,
-    graphs: Sequence[int],
+    graphs: Graphs,
     entity_id: bytes,
     *,
     incoming: bool,
@@ -200,7 +201,7 @@ async def links(
     """The 500 strongest active links of an entity."""
     rows = await tx.fetch(
         SQL.links_page,
-        graphs=list(graphs),
+        **graphs.arguments,
         entity_id=entity_id,
         incoming=incoming,
         outgoing=outgoing,
@@ -210,14 +211,14 @@ async def links(
     return [from_record(NamedLink, row) for row in rows]
 
 
-async def totals(tx: Tx, graphs: Sequence[int]) -> GraphTotals:
+async def totals(tx: Tx, graphs: Graphs) -> GraphTotals:
     """The size of these graphs."""
-    row = await tx.fetchrow(SQL.graph_totals, graphs=list(graphs))
+    row = await tx.fetchrow(SQL.graph_totals, **graphs.arguments)
     assert row is not None
     return from_record(GraphTotals, row)
 
 
-async def same_names(tx: Tx, graphs: Sequence[int], limit: int) -> list[SameName]:
+async def same_names(tx: Tx, graphs: Graphs, limit: int) -> list[SameName]:
     """Names that several active entities have, the most frequent first."""
-    rows = await tx.fetch(SQL.same_names, graphs=list(graphs), limit=limit)
+    rows = await tx.fetch(SQL.same_names, **graphs.arguments, limit=limit)
     return [from_record(SameName, row) for row in rows]

@@ -11,6 +11,7 @@ from typing import Any, Final
 from storage.model import MemoryId, id_text
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
+from storage.rows.knowledge.graphs import Graphs
 
 SQL = load("proposals")
 PENDING: Final = "pending"
@@ -86,21 +87,21 @@ async def add(tx: Tx, graph: int, given: Sequence[Proposal], now: datetime) -> N
     )
 
 
-async def by_id(tx: Tx, graphs: Sequence[int], proposal_id: bytes) -> Proposal | None:
+async def by_id(tx: Tx, graphs: Graphs, proposal_id: bytes) -> Proposal | None:
     """A proposal."""
     return (await by_ids(tx, graphs, [proposal_id])).get(proposal_id)
 
 
-async def by_ids(tx: Tx, graphs: Sequence[int], ids: Sequence[bytes]) -> dict[bytes, Proposal]:
+async def by_ids(tx: Tx, graphs: Graphs, ids: Sequence[bytes]) -> dict[bytes, Proposal]:
     """The existing proposals with these ids."""
-    rows = await tx.fetch(SQL.proposals_by_ids, ids=list(ids), graphs=list(graphs))
+    rows = await tx.fetch(SQL.proposals_by_ids, ids=list(ids), **graphs.arguments)
     return {row["id"]: _from_row(row) for row in rows}
 
 
-async def made_of(tx: Tx, graphs: Sequence[int], memory_id: MemoryId) -> list[Proposal]:
+async def made_of(tx: Tx, graphs: Graphs, memory_id: MemoryId) -> list[Proposal]:
     """Proposals whose source is a memory."""
     rows = await tx.fetch(
-        SQL.proposals_made_of, memory_id=memory_id, text=id_text(memory_id), graphs=list(graphs)
+        SQL.proposals_made_of, memory_id=memory_id, text=id_text(memory_id), graphs=graphs.ids
     )
     return [_from_row(row) for row in rows]
 
@@ -110,14 +111,14 @@ async def pending_from(tx: Tx, memory_id: MemoryId) -> list[Proposal]:
     return [_from_row(row) for row in await tx.fetch(SQL.pending_from, memory_id=memory_id)]
 
 
-async def pending_entities(tx: Tx, graphs: Sequence[int]) -> list[tuple[str, str]]:
+async def pending_entities(tx: Tx, graphs: Graphs) -> list[tuple[str, str]]:
     """Name and type of the entities that the newest pending proposals create."""
-    return [(row[0], row[1]) for row in await tx.fetch(SQL.pending_entities, graphs=list(graphs))]
+    return [(row[0], row[1]) for row in await tx.fetch(SQL.pending_entities, graphs=graphs.ids)]
 
 
 async def page(
     tx: Tx,
-    graphs: Sequence[int],
+    graphs: Graphs,
     *,
     status: str | None,
     operation: str | None,
@@ -127,7 +128,7 @@ async def page(
     """Proposals, most recently changed first."""
     rows = await tx.fetch(
         SQL.proposals_page,
-        graphs=list(graphs),
+        graphs=graphs.own,
         status=status,
         operation=operation,
         limit=limit,

@@ -7,8 +7,8 @@ VALUES (:id, :graph, :entity_id, :claim_id, :predicate, :confidence, :proposal_i
 
 -- name: assertions_page
 -- Assertions, the newest first.
-SELECT * FROM assertions
-WHERE graph_id = ANY (:graphs::integer[]) AND (:id::bytea IS NULL OR id = :id)
+SELECT * FROM assertions c
+WHERE graph_id = ANY (:graphs::integer[]) AND {is_seen_claim} AND (:id::bytea IS NULL OR id = :id)
   AND (:entity_id::bytea IS NULL OR entity_id = :entity_id) AND (:predicate::text IS NULL OR predicate = :predicate)
   AND (:claims::bytea[] IS NULL OR claim_id = ANY (:claims))
   AND (:speaker::text IS NULL OR speaker = :speaker) AND (:status::text IS NULL OR status = :status)

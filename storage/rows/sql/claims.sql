@@ -39,8 +39,8 @@ ORDER BY created_at, version;
 
 -- name: active_of
 -- The active claims of the given aspects.
-SELECT * FROM claims_at(:as_of)
-WHERE aspect_id = ANY (:aspects::bytea[]) AND graph_id = ANY (:graphs::integer[]) AND status = 'active'
+SELECT * FROM claims_at(:as_of) c
+WHERE aspect_id = ANY (:aspects::bytea[]) AND graph_id = ANY (:graphs::integer[]) AND status = 'active' AND {is_seen_claim}
 ORDER BY id;
 
 -- name: count_active
@@ -76,6 +76,7 @@ CROSS JOIN LATERAL (SELECT CASE
     WHEN l.status <> 'active' OR r.status <> 'active' THEN 'one competing claim is no longer active'
     END AS resolution) s
 WHERE c.graph_id = ANY (:graphs::integer[]) AND (:id::bytea IS NULL OR c.id = :id)
+  AND (c.graph_id <> ALL (:foreign::integer[]) OR is_global_text(c.left_id) AND is_global_text(c.right_id))
   AND (:claims::bytea[] IS NULL OR c.left_id = ANY (:claims) OR c.right_id = ANY (:claims))
   AND (:resolved::boolean IS NULL OR (s.resolution IS NOT NULL) = :resolved)
 ORDER BY c.detected_at DESC, c.id LIMIT :limit OFFSET :offset;

@@ -42,12 +42,12 @@ UPDATE graphs SET detected_links = :state WHERE graph_id = :graph;
 -- the share of the members' link strength that stays inside the community.
 WITH members AS MATERIALIZED (
     SELECT c.entity_id, c.community_id, c.created_at, c.updated_at, e.name FROM entity_communities c
-    JOIN entities e ON e.id = c.entity_id AND e.archived_at IS NULL WHERE c.graph_id = ANY (:graphs::integer[])
+    JOIN {seen_entities} e ON e.id = c.entity_id AND e.archived_at IS NULL WHERE c.graph_id = ANY (:graphs::integer[])
 ), ties AS (
     SELECT s.entity_id AS source, t.entity_id AS target, s.community_id, d.dependency_type,
            d.strength * d.confidence AS weight, s.community_id = t.community_id AS is_inside, t.community_id AS other_id
     FROM entity_dependencies d JOIN members s ON s.entity_id = d.source_entity_id
-    JOIN members t ON t.entity_id = d.target_entity_id WHERE d.archived_at IS NULL
+    JOIN members t ON t.entity_id = d.target_entity_id WHERE d.archived_at IS NULL AND {is_seen_link}
 ), ends AS (
     SELECT source AS entity_id, community_id, dependency_type, weight, is_inside FROM ties
     UNION ALL SELECT target, other_id, dependency_type, weight, is_inside FROM ties

@@ -19,13 +19,13 @@ ORDER BY r.place;
 
 -- name: one_entity
 -- The active entity with an id, if it is in one of these graphs.
-SELECT id FROM entities WHERE id = :id AND graph_id = ANY (:graphs::integer[]) AND archived_at IS NULL;
+SELECT id FROM {seen_entities} e WHERE id = :id AND graph_id = ANY (:graphs::integer[]) AND archived_at IS NULL;
 
 -- name: drawn_aspects
 -- The active aspects of each entity with the highest weights.
 SELECT p.id, p.entity_id, p.name, p.weight, p.proposal_id
 FROM unnest(:entities::bytea[]) AS e (id)
-CROSS JOIN LATERAL (SELECT a.* FROM entity_aspects a WHERE a.entity_id = e.id AND a.archived_at IS NULL
+CROSS JOIN LATERAL (SELECT a.* FROM {seen_aspects} a WHERE a.entity_id = e.id AND a.archived_at IS NULL
                     ORDER BY a.weight DESC, a.canonical_name LIMIT :limit) p
 ORDER BY p.weight DESC, p.canonical_name, p.id;
 
@@ -56,12 +56,12 @@ SELECT d.id, d.source_entity_id, d.target_entity_id, d.dependency_type, d.streng
        coalesce(json_array_length(o.evidence), 0) AS evidence
 FROM entity_dependencies d LEFT JOIN ontology_proposals o ON o.id = d.proposal_id
 WHERE d.source_entity_id = ANY (:entities::bytea[]) AND d.target_entity_id = ANY (:entities::bytea[])
-  AND d.archived_at IS NULL AND (d.memory_id IS NULL OR NOT is_restricted(ARRAY[d.memory_id::bytea]))
+  AND d.archived_at IS NULL AND (d.memory_id IS NULL OR NOT is_restricted(ARRAY[d.memory_id::bytea])) AND {is_seen_link}
 ORDER BY d.strength DESC, d.id LIMIT :limit;
 
 -- name: network_entities
 -- Active entities, pinned ones first, then the most mentioned.
-SELECT e.id, g.agent_id, e.name, e.entity_type, e.mentions FROM entities e JOIN graphs g ON g.graph_id = e.graph_id
+SELECT e.id, g.agent_id, e.name, e.entity_type, e.mentions FROM {seen_entities} e JOIN graphs g ON g.graph_id = e.graph_id
 WHERE e.graph_id = ANY (:graphs::integer[]) AND e.archived_at IS NULL
 ORDER BY e.pinned_at DESC NULLS LAST, e.mentions DESC, e.canonical_name, e.id LIMIT :limit;
 
@@ -74,7 +74,7 @@ WITH placed AS MATERIALIZED (
 )
 SELECT s.place AS source, t.place AS target, d.dependency_type, round(d.strength * 100) / 100 AS strength
 FROM entity_dependencies d JOIN placed s ON s.id = d.source_entity_id JOIN placed t ON t.id = d.target_entity_id
-WHERE d.archived_at IS NULL AND (d.memory_id IS NULL OR NOT is_restricted(ARRAY[d.memory_id::bytea]))
+WHERE d.archived_at IS NULL AND (d.memory_id IS NULL OR NOT is_restricted(ARRAY[d.memory_id::bytea])) AND {is_seen_link}
 ORDER BY d.strength DESC, d.id LIMIT :limit;
 
 -- name: drawn_assertions

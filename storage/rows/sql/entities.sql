@@ -3,23 +3,24 @@
 -- name: insert_entities
 -- Insert entities; each column is passed as an array.
 INSERT INTO entities (id, graph_id, name, canonical_name, entity_type, description, pinned_at, proposal_id, created_at,
-                      updated_at)
+                      updated_at, source_id)
 SELECT r.id, :graph, r.name, r.canonical_name, r.entity_type, r.description, r.pinned_at, r.proposal_id, r.created_at,
-       r.updated_at
+       r.updated_at, r.source_id
 FROM unnest(:id::bytea[], :name::text[], :canonical_name::text[], :entity_type::text[], :description::text[],
-            :pinned_at::timestamptz[], :proposal_id::bytea[], :created_at::timestamptz[], :updated_at::timestamptz[])
-    AS r (id, name, canonical_name, entity_type, description, pinned_at, proposal_id, created_at, updated_at);
+            :pinned_at::timestamptz[], :proposal_id::bytea[], :created_at::timestamptz[], :updated_at::timestamptz[],
+            :source_id::bytea[])
+    AS r (id, name, canonical_name, entity_type, description, pinned_at, proposal_id, created_at, updated_at, source_id);
 
 -- name: entity_by_id
 -- An entity by id, also an archived one.
-SELECT * FROM entities WHERE id = :id AND graph_id = ANY (:graphs::integer[]);
+SELECT * FROM {seen_entities} e WHERE id = :id AND graph_id = ANY (:graphs::integer[]);
 
 -- name: entities_named
 -- Active entities by canonical name, then by alias; `wanted` is the name that matched.
-SELECT e.*, e.canonical_name AS wanted, false AS is_alias FROM entities e
+SELECT e.*, e.canonical_name AS wanted, false AS is_alias FROM {seen_entities} e
 WHERE e.graph_id = ANY (:graphs::integer[]) AND e.canonical_name = ANY (:names::text[]) AND e.archived_at IS NULL
 UNION ALL
-SELECT e.*, a.canonical_alias, true FROM entity_aliases a JOIN entities e ON e.id = a.entity_id AND e.archived_at IS NULL
+SELECT e.*, a.canonical_alias, true FROM {seen_aliases} a JOIN {seen_entities} e ON e.id = a.entity_id AND e.archived_at IS NULL
 WHERE a.graph_id = ANY (:graphs::integer[]) AND a.canonical_alias = ANY (:names::text[])
 ORDER BY is_alias, id;
 
@@ -33,18 +34,18 @@ WHERE e.id = ANY (:ids::bytea[]) AND g.user_id IS NOT NULL;
 UPDATE entities e
 SET name = r.name, canonical_name = r.canonical_name, entity_type = r.entity_type, description = r.description,
     pinned_at = r.pinned_at, archived_at = r.archived_at, archived_by = r.archived_by,
-    archive_reason = r.archive_reason, proposal_id = r.proposal_id, updated_at = r.updated_at
+    archive_reason = r.archive_reason, proposal_id = r.proposal_id, updated_at = r.updated_at, source_id = r.source_id
 FROM unnest(:id::bytea[], :name::text[], :canonical_name::text[], :entity_type::text[], :description::text[],
             :pinned_at::timestamptz[], :archived_at::timestamptz[], :archived_by::text[], :archive_reason::text[],
-            :proposal_id::bytea[], :updated_at::timestamptz[])
+            :proposal_id::bytea[], :updated_at::timestamptz[], :source_id::bytea[])
     AS r (id, name, canonical_name, entity_type, description, pinned_at, archived_at, archived_by, archive_reason,
-          proposal_id, updated_at)
+          proposal_id, updated_at, source_id)
 WHERE e.id = r.id;
 
 -- name: insert_alias
 -- Insert an alias; no row when another entity has it.
-INSERT INTO entity_aliases (id, graph_id, entity_id, alias, canonical_alias, proposal_id, created_at)
-VALUES (:id, :graph, :entity_id, :alias, :canonical_alias, :proposal_id, :now)
+INSERT INTO entity_aliases (id, graph_id, entity_id, alias, canonical_alias, proposal_id, created_at, source_id)
+VALUES (:id, :graph, :entity_id, :alias, :canonical_alias, :proposal_id, :now, :source_id)
 ON CONFLICT DO NOTHING
 RETURNING id;
 
@@ -54,7 +55,7 @@ DELETE FROM entity_aliases WHERE id = :id AND entity_id = :entity_id;
 
 -- name: aliases_of
 -- The aliases of an entity, by name.
-SELECT id, alias, proposal_id, created_at FROM entity_aliases WHERE entity_id = :entity_id ORDER BY canonical_alias;
+SELECT id, alias, proposal_id, created_at FROM {seen_aliases} a WHERE entity_id = :entity_id ORDER BY canonical_alias;
 
 -- name: move_aliases
 -- Reassign an entity's aliases, or only `ids`, to another entity; returns their ids.
@@ -72,7 +73,7 @@ FROM unnest(:id::bytea[], :entity_id::bytea[], :name::text[], :canonical_name::t
 
 -- name: aspects_of
 -- All aspects of the given entities, archived ones included, by weight.
-SELECT * FROM entity_aspects WHERE entity_id = ANY (:entities::bytea[]) AND graph_id = ANY (:graphs::integer[])
+SELECT * FROM {seen_aspects} p WHERE entity_id = ANY (:entities::bytea[]) AND graph_id = ANY (:graphs::integer[])
 ORDER BY weight DESC, canonical_name;
 
 -- name: update_aspects

@@ -25,7 +25,7 @@ JOIN entity_dependencies d
 -- name: link_by_id
 -- A link, also an archived one.
 SELECT * FROM entity_dependencies d WHERE id = :id AND graph_id = ANY (:graphs::integer[])
-  AND NOT is_restricted(ARRAY[d.memory_id::bytea]);
+  AND NOT is_restricted(ARRAY[d.memory_id::bytea]) AND {is_seen_link};
 
 -- name: links_of
 -- All links of an entity.

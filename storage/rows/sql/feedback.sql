@@ -55,13 +55,14 @@ DELETE FROM entity_comparisons WHERE id = ANY (ARRAY(
 -- name: comparisons
 -- The comparisons of active entities since a time, oldest first; the entities that lose most come first.
 SELECT e.id::bytea AS entity_id, e.name, array_agg(c.won ORDER BY c.id) AS wins, avg(c.margin)::float8 AS margin
-FROM entity_comparisons c JOIN entities e ON e.id = c.entity_id AND e.archived_at IS NULL
+FROM entity_comparisons c JOIN {seen_entities} e ON e.id = c.entity_id AND e.archived_at IS NULL
 WHERE c.graph_id = ANY (:graphs::integer[]) AND c.created_at >= coalesce(:since::timestamptz, '-infinity')
-GROUP BY e.id HAVING count(*) >= :fewest ORDER BY avg(c.won::integer), e.canonical_name, e.id LIMIT :limit;
+GROUP BY e.id, e.name, e.canonical_name
+HAVING count(*) >= :fewest ORDER BY avg(c.won::integer), e.canonical_name, e.id LIMIT :limit;
 
 -- name: weights
 -- Active aspects that were confirmed since a time, and those at the limits of the weight.
 SELECT count(*) FILTER (WHERE confirmed_at >= :since) AS confirmed,
        count(*) FILTER (WHERE weight >= :ceiling::real) AS at_ceiling,
        count(*) FILTER (WHERE weight <= :floor::real) AS at_floor
-FROM entity_aspects WHERE graph_id = ANY (:graphs::integer[]) AND archived_at IS NULL;
+FROM {seen_aspects} p WHERE graph_id = ANY (:graphs::integer[]) AND archived_at IS NULL;

@@ -29,6 +29,7 @@ SELECT max(dreamed_at) FROM graphs WHERE graph_id = ANY (:graphs::integer[]);
 SELECT m.* FROM memory_entity_mentions n JOIN live_rows m ON m.id = n.memory_id
 WHERE n.entity_id = :entity AND m.superseded_by IS NULL AND m.visibility <> 'archived'
   AND (m.expires_at IS NULL OR m.expires_at > :now) AND m.type <> 'summary'
+  AND (n.graph_id <> ALL (:foreign::integer[]) OR m.visibility = 'global')
   AND NOT EXISTS (SELECT FROM entity_attributes c WHERE c.id = m.id)
 ORDER BY m.importance DESC, m.created_at DESC, m.id LIMIT :limit;
 

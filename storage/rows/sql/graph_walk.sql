@@ -6,8 +6,8 @@
 -- Constraints come first and count toward no limit. Then claims come before the memories that mention
 -- an entity. The filters apply to claims and memories before any limit.
 WITH readable AS MATERIALIZED (
-    SELECT open_graphs(:agent_id, :project_id, :projects, :confined, :user_id, :general) AS ids
-), starts AS MATERIALIZED (
+    {readable_graphs}
+), matched AS MATERIALIZED (
     SELECT id::bytea AS id, 0 AS kind FROM entities
     WHERE graph_id = ANY ((SELECT ids FROM readable)::integer[]) AND pinned_at IS NOT NULL AND archived_at IS NULL
     UNION ALL
@@ -25,10 +25,14 @@ WITH readable AS MATERIALIZED (
     UNION ALL
     SELECT e.id, 3 FROM entity_aliases a JOIN entities e ON e.id = a.entity_id AND e.archived_at IS NULL
     WHERE a.graph_id = ANY ((SELECT ids FROM readable)::integer[]) AND a.canonical_alias = ANY (:names::text[])
+      AND (a.graph_id <> ALL ((SELECT foreign_ids FROM readable)::integer[]) OR is_global_text(a.source_id))
     UNION ALL
     SELECT e.id, 4 FROM sessions s JOIN entities e ON e.id = ANY (s.checkpoint) AND e.archived_at IS NULL
     WHERE s.agent_id = :agent_id AND s.key = :session::text AND s.user_id IS NOT DISTINCT FROM :user_id::text
       AND e.graph_id = ANY ((SELECT ids FROM readable)::integer[])
+), starts AS MATERIALIZED (
+    SELECT s.id, s.kind FROM matched s JOIN entities e ON e.id = s.id
+    WHERE e.graph_id <> ALL ((SELECT foreign_ids FROM readable)::integer[]) OR is_global_entity(e.id, e.source_id)
 ), focal AS MATERIALIZED (
     SELECT e.id::bytea AS id, e.name, s.kind FROM entities e
     JOIN (SELECT id, max(kind) AS kind FROM starts
@@ -45,6 +49,7 @@ WITH readable AS MATERIALIZED (
           AND CASE WHEN :filter_as_of::timestamptz IS NULL THEN d.archived_at IS NULL
                    ELSE link_held_at(d, :filter_as_of) END
           AND d.strength * d.confidence >= :min_strength AND d.confidence >= :min_confidence
+          AND (d.graph_id <> ALL ((SELECT foreign_ids FROM readable)::integer[]) OR is_global_text(d.memory_id))
         ORDER BY d.strength * d.confidence DESC, d.id LIMIT :branching) l
     JOIN entities t ON t.id = l.target_entity_id
     WHERE t.id NOT IN (SELECT id FROM focal)
@@ -57,6 +62,7 @@ WITH readable AS MATERIALIZED (
                         FROM entity_aspects p WHERE p.entity_id = v.id AND p.archived_at IS NULL) p
     JOIN claims_at(:filter_as_of) c ON c.aspect_id = p.id AND c.status = 'active'
         AND c.graph_id = ANY ((SELECT ids FROM readable)::integer[])
+        AND (c.graph_id <> ALL ((SELECT foreign_ids FROM readable)::integer[]) OR is_global_text(c.id))
         AND (NOT :is_filtered::boolean OR EXISTS (
             SELECT FROM live_rows m WHERE m.id = c.id AND {filters} OFFSET 0))
     WHERE v.hop = :hop AND (c.kind = 'constraint' OR p.rank <= :aspects)
@@ -67,6 +73,7 @@ WITH readable AS MATERIALIZED (
         SELECT n.memory_id FROM memory_entity_mentions n
         WHERE n.entity_id = v.id AND (NOT :is_filtered::boolean OR EXISTS (
             SELECT FROM live_rows m WHERE m.id = n.memory_id AND {filters} OFFSET 0))
+          AND (n.graph_id <> ALL ((SELECT foreign_ids FROM readable)::integer[]) OR is_global_text(n.memory_id))
         LIMIT :texts) n
     JOIN memories m ON m.id = n.memory_id
     WHERE v.hop = :hop AND m.id <> ALL (:known::bytea[]) AND m.deleted_at IS NULL AND m.visibility <> 'archived'
@@ -82,6 +89,7 @@ WITH readable AS MATERIALIZED (
         FROM unnest(:terms::text[], :term_words::integer[]) AS t (term, word) WHERE t.term = ANY (h.terms)) w
     JOIN memories m ON m.id = h.memory_id AND m.deleted_at IS NULL
     WHERE h.terms && :terms::text[] AND h.graph_id = ANY ((SELECT ids FROM readable)::integer[])
+      AND (h.graph_id <> ALL ((SELECT foreign_ids FROM readable)::integer[]) OR m.visibility = 'global')
       AND w.match >= :min_match::float8 AND (NOT :is_filtered::boolean OR EXISTS (
             SELECT FROM live_rows m WHERE m.id = h.memory_id AND {filters} OFFSET 0))
     GROUP BY h.memory_id ORDER BY 2 DESC, 1 LIMIT :hinted

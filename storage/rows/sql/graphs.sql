@@ -10,7 +10,7 @@ ON CONFLICT DO NOTHING;
 -- name: open_graphs
 -- Graphs of an agent that were not erased, in projects of this node or without one; with
 -- `confined`, only those of `project_id`.
-SELECT open_graphs(:agent_id, :project_id, :projects, :confined, :user_id, :general);
+{readable_graphs};
 
 -- name: owners
 -- All agents with a graph.

@@ -16,8 +16,10 @@ FROM unnest(:ids::bytea[], :operations::text[], :statuses::text[], :payloads::te
           source_root, created_by, settled_by, result, memory_ids);
 
 -- name: proposals_by_ids
--- Proposals by id.
-SELECT * FROM ontology_proposals WHERE id = ANY (:ids::bytea[]) AND graph_id = ANY (:graphs::integer[]) AND NOT is_restricted(memory_ids);
+-- Proposals by id. Of a foreign graph, only those that concern texts, all of which are global.
+SELECT * FROM ontology_proposals
+WHERE id = ANY (:ids::bytea[]) AND graph_id = ANY (:graphs::integer[]) AND NOT is_restricted(memory_ids)
+  AND (graph_id <> ALL (:foreign::integer[]) OR (SELECT bool_and(is_global_text(quoted)) FROM unnest(memory_ids) quoted));
 
 -- name: proposals_made_of
 -- Proposals whose source is a memory.

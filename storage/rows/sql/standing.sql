@@ -141,6 +141,8 @@ FROM (
            row_number() OVER (ORDER BY c.kind <> 'constraint', e.place, c.importance * p.weight DESC, c.created_at DESC, c.id) AS place
     FROM chosen e JOIN entity_aspects p ON p.entity_id = e.id AND p.archived_at IS NULL
     JOIN claims_at(:as_of) c ON c.aspect_id = p.id AND c.status = 'active' AND c.graph_id = ANY (ARRAY(SELECT graph_id FROM readable))
+    WHERE c.graph_id = ANY (ARRAY(SELECT graph_id FROM readable WHERE user_id IS NOT DISTINCT FROM :user_id::text))
+       OR is_global_text(c.id)
     ORDER BY place LIMIT :limit
 ) c CROSS JOIN LATERAL (SELECT * FROM live_rows WHERE id = c.id OFFSET 0) m
 ORDER BY c.place;

@@ -207,15 +207,24 @@ SENTENCE_CHARS = 100
 
 def without_credentials(text: str) -> str:
     """The text with each credential replaced by REDACTED."""
+    return replaced(text, credential_spans(text), REDACTED)
+
+
+def credential_spans(text: str) -> list[Span]:
+    """The credentials in a text, in the order of their starts; they may overlap."""
     lower = text.lower()
     named = [*_by_name(text, lower), *_by_word(text, lower)]
     _is_spaced.cache_clear()  # it must not keep the text
-    spans = sorted([*_by_format(text), *_by_context(text, lower), *named])
+    return sorted([*_by_format(text), *_by_context(text, lower), *named])
+
+
+def replaced(text: str, spans: list[Span], mark: str) -> str:
+    """The text with a mark in place of each span, or of several that overlap."""
     kept = []
     done = 0
     for start, end in spans:
         if start >= done:
-            kept += [text[done:start], REDACTED]
+            kept += [text[done:start], mark]
         done = max(done, end)
     return "".join([*kept, text[done:]])
 

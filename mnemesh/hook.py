@@ -60,6 +60,11 @@ ADVICE = (
     "mnemesh's `remember` tool. Its `recall` tool searches earlier sessions in this repository."
 )
 """For the start of a session. It stands outside the context, which is data."""
+NOT_ASKED = "mesh: not asked"
+INCOMPLETE = (
+    "mnemesh: this node may lack some of the team's notes. Your prompts stay here, unless you "
+    "install the hooks with `--reach mesh`."
+)
 NEWER_FIELDS = ("repository", "exclude", "captured_at", "by_time")
 """Fields of requests that earlier nodes refuse."""
 
@@ -161,7 +166,10 @@ def record_event(
         progress.is_answering = True
         progress.is_compacted = False
         steps = prompt_steps([event["prompt"]], prompter(transcript, harness))
-        said = [(each.who, text) for each in steps if (text := cleaned(each.text).strip())]
+        texts = [
+            cleaned(each.text, progress.scrubber, is_reply=each.who == ASSISTANT) for each in steps
+        ]
+        said = [(each.who, text) for each, text in zip(steps, texts, strict=True) if text]
         prompt = "\n".join(text for _, text in said)
         if is_new_prompt and steps and steps[0].kind == PROMPT:
             progress.begin_exchange(prompt, turn_id, transcript)
@@ -174,7 +182,7 @@ def record_event(
             progress.shown = []
         is_unsafe = progress.has_forgotten or has_private_text(transcript)
         summary = "" if is_unsafe else event.get("compact_summary") or ""
-        record("summary", cleaned(summary_of(summary)))
+        record("summary", cleaned(summary_of(summary), progress.scrubber, is_reply=True))
     elif name == "SessionEnd":
         record("end")
     return None
@@ -246,7 +254,7 @@ def inject(
     asked = asked | {
         "own_turns": False,
         "max_tokens": min(int(options.get("max-tokens", 1_000)), MAX_TOKENS // len(wanted)),
-        "reach": options.get("reach"),
+        "reach": options.get("reach", "local"),  # other nodes must not read a private prompt
         "deadline_ms": SEARCH_MS,
         "now": time.strftime("%Y-%m-%dT%H:%M:%S%z"),
     }
@@ -268,6 +276,8 @@ def inject(
             break
         progress.shown += [part["key"] for part in answer["parts"] if "key" in part]
         texts += [answer["text"]] if answer["text"] else []
+        if NOT_ASKED in answer["degraded"] and name == "SessionStart":
+            problem = INCOMPLETE
         if progress.needs_opening and "no-mcp" not in options:
             texts.append(ADVICE)
         progress.needs_opening = False
@@ -387,6 +397,8 @@ def store(url: str, event: dict[str, Any], at_ms: int, deadline: float) -> dict[
         return request_any_release(url, "/api/sessions/start", body | {"captured_at": at}, deadline)
     if event.get("repository"):
         body["metadata"] = {"repository": event["repository"]}
+    body["scrub"] = False  # it was scrubbed whole, before it went to the spool
+    body["general"] = event["user_id"] is None  # the hooks were installed without a user
     body["visibility"] = "global" if event["share"] else "private"
     said_at = time_text(min(event.get("said_ms") or at_ms, at_ms))
     body["messages"] = [

@@ -1,6 +1,6 @@
 """Removes from a message what must not be stored: contexts, private text, files, credentials.
 
-The hook imports this before each prompt, so it needs only `re`.
+The hook imports this before each prompt, so it needs only `re` and `zlib`.
 """
 
 from __future__ import annotations
@@ -8,13 +8,18 @@ from __future__ import annotations
 import re
 
 from mnemesh.credentials import REDACTED as REDACTED
+from mnemesh.credentials import credential_spans, replaced
 from mnemesh.credentials import without_credentials as without_credentials
+from mnemesh.private_text import private_spans, without_tags
+from mnemesh.repeats import fingerprints, repeated_spans
 
 TAG = "mnemesh-context"
 """The element that encloses a context."""
 
+MIN_REPEATED_CHARS = 6
+"""A shorter credential is not looked for in replies, where it could stand by chance."""
+
 _BLOCK = rf"(?s)<{TAG}>(?:(?!<{TAG}>).)*?</{TAG}>\n*"
-_PRIVATE = r"(?i)<\s{0,8}(/?)\s{0,8}private(?:\s[^<>]{0,200})?>"
 _BASE64 = (
     r"[A-Za-z0-9+/%_-]{16,}+"
     r"(?:\r?\n[A-Za-z0-9+/]{60,}+)*"  # wrapped lines
@@ -50,21 +55,41 @@ def without_context(text: str) -> str:
 
 def without_private(text: str) -> str:
     """The text without its `<private>` elements; one that is never closed extends to the end."""
-    kept = []
-    depth = 0
-    start = 0
-    for tag in re.finditer(_PRIVATE, text):
-        if not tag[1]:
-            if not depth:
-                kept.append(text[start : tag.start()])
-            depth += 1
-        elif depth:
-            depth = depth - 1
-            start = tag.end()
-    return "".join(kept if depth else [*kept, text[start:]])
+    return replaced(text, private_spans(text), "")
 
 
 def scrub(text: str) -> str:
     """What may be stored of a message."""
-    said = without_embedded(without_context(text))
-    return without_credentials(without_private(said)).strip()
+    return Scrubber().scrub(text).strip()
+
+
+class Scrubber:
+    """Scrubs the messages of one conversation, and finds what they have hidden in later ones."""
+
+    def __init__(self, hidden: set[int] | None = None) -> None:
+        self.hidden = hidden or set()
+        """The fingerprints of what was removed; see `repeats.py`."""
+
+    def scrub(self, text: str) -> str:
+        """What may be stored of a message. One from which nothing is removed stays as it is."""
+        said = without_embedded(without_context(text))
+        private = private_spans(said)
+        for start, end in private:
+            self.hidden.update(fingerprints(without_tags(said[start:end])))
+        said = replaced(said, private, "")
+        credentials = credential_spans(said)
+        for start, end in credentials:
+            credential = said[start:end].strip("\\\"'`")
+            if len(credential) >= MIN_REPEATED_CHARS and not _is_words(credential):
+                self.hidden.update(fingerprints(credential))
+        said = replaced(said, credentials, REDACTED)
+        return text if said == text else said.strip()
+
+    def without_repeats(self, reply: str) -> str:
+        """A scrubbed reply with REDACTED in place of each repetition of what was removed."""
+        return replaced(reply, repeated_spans(reply, self.hidden), REDACTED)
+
+
+def _is_words(credential: str) -> bool:
+    """Whether it is like `postgres` or `change-me`, which a reply may well use for other things."""
+    return re.fullmatch(r"[A-Za-z][a-z]*(?:[ _.-][A-Za-z][a-z]*)?", credential) is not None

@@ -17,6 +17,7 @@ from node.agents.directory import AgentDirectory
 from node.agents.projects import ProjectDirectory
 from node.agents.registry import AgentRegistry
 from node.agents.tickets import Tickets
+from node.agents.user_guard import UserGuard
 from node.config.reload import Reloader
 from node.config.reloads import Reloads
 from node.embed.calibration import Calibration
@@ -28,6 +29,7 @@ from node.knowledge.model.worker import ModelWorker
 from node.memory.context import WriteContext
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
+from node.memory.writing.scrubbing import Scrubbing
 from node.privacy.finder import SubjectFinder
 from node.process.barrier import Barrier
 from node.process.clock_reserve import ClockReserveKeeper
@@ -102,6 +104,7 @@ class Services:
     access: LiveAccess  # the current access list of the projects
     agents: AgentDirectory  # looks agents up
     registry: AgentRegistry  # adds, changes and removes agents
+    user_guard: UserGuard  # refuses writes that have lost their user
     projects: ProjectDirectory
     tickets: Tickets
     index: IndexContext
@@ -126,6 +129,7 @@ class Services:
     """Erasures of projects that wait for a second credential."""
     detections: trio.Lock = field(default_factory=trio.Lock)
     """Held while the communities of a knowledge graph are detected."""
+    scrubbing: Scrubbing = field(default_factory=Scrubbing)
     problems: ProblemList = field(default_factory=ProblemList)
     call_clock: CallClock = field(default_factory=CallClock)
     readers: ReaderTies = field(default_factory=ReaderTies)

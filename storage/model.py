@@ -402,6 +402,8 @@ class AgentProfile:
     users: UserView = GENERAL
     retired: bool = False
     """Whether it has ended. It then makes no calls, but stays the author of what it has shared."""
+    serves_users: bool = False
+    """Whether it had been called for a user when its row was read; `UserGuard` knows the rest."""
 
     @property
     def user_id(self) -> UserId | None:

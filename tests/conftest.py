@@ -90,3 +90,10 @@ def _own_surroundings(tmp_path_factory: pytest.TempPathFactory) -> None:
     os.environ["XDG_STATE_HOME"] = str(state)
     for name in ("CLAUDE_CODE_ENTRYPOINT", "CLAUDE_CODE_SESSION_ATTENDED", "CLAUDE_PROJECT_DIR"):
         os.environ.pop(name, None)
+
+
+@pytest.fixture(autouse=True)
+def _process_without_users() -> None:
+    """Each test is a new program, although an earlier one has opened a user's block."""
+    if module := sys.modules.get("mnemesh.client.conversations"):
+        module._has_had_user = False

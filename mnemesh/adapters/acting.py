@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from mnemesh.adapters.common import destination_of
 from mnemesh.adapters.patches import cause_of_lost_users, mend_patches
@@ -23,6 +23,7 @@ from mnemesh.client.conversations import (
     check_missing_user,
     default_user,
     is_without_user,
+    outside_blocks,
     storing_user,
     without_user,
 )
@@ -30,31 +31,39 @@ from mnemesh.client.conversations import (
 C = TypeVar("C", Client, BlockingClient)
 
 
+class Choice(NamedTuple):
+    """The user of a call, or None for nobody. `is_general`: it has none on purpose."""
+
+    user_id: str | None = None
+    is_general: bool = False
+
+
 @contextmanager
 def acting(client: C, use: Use, user_id: str | None = None) -> Iterator[C]:
     """Gives the client for a call that names this user or none. Raises as `user_for` does."""
     named = client.user_id if user_id is None else user_id
-    chosen = user_for(use, named, is_required=destination_of(client).require_user)
-    with settled(client, chosen) as acting_client:
+    choice = user_for(use, named, is_required=destination_of(client).require_user)
+    with noting_errors(UserRequired), settled(client, choice) as acting_client:
         yield acting_client
 
 
 @contextmanager
-def settled(client: C, chosen: str | None) -> Iterator[C]:
+def settled(client: C, choice: Choice) -> Iterator[C]:
     """Gives the client for the result of `user_for`, and keeps it from choosing again."""
-    with without_user():
-        yield client if chosen is None else client.for_user(chosen)
+    with without_user() if choice.is_general else outside_blocks():
+        yield client if choice.user_id is None else client.for_user(choice.user_id)
 
 
-def user_for(use: Use, named: str | None, *, is_required: bool) -> str | None:
-    """The user of a call, or None for nobody. Raises UserRequired or another InvalidArgument."""
+def user_for(use: Use, named: str | None, *, is_required: bool) -> Choice:
+    """The user of a call. Raises UserRequired or another InvalidArgument."""
     mend_patches()
     if named is not None:
-        return acting_user(named, use)
-    user_id = default_user() if use == "read" else storing_user(is_required=is_required)
-    if user_id is None:
-        check_call_for_nobody(use, is_required=is_required)
-    return user_id
+        return Choice(acting_user(named, use))
+    user_id = default_user() if use == "read" else storing_user()
+    if user_id is not None:
+        return Choice(user_id)
+    check_call_for_nobody(use, is_required=is_required)
+    return Choice(is_general=is_without_user())
 
 
 def check_call_for_nobody(use: Use, *, is_required: bool) -> None:

@@ -15,7 +15,6 @@ from mnemesh.adapters.common import (
     CONTEXT_TOKENS,
     Visibility,
     awaitable,
-    destination_of,
     key_for_turns,
     query_of,
     requires,
@@ -118,8 +117,7 @@ class MnemeshContextProvider(ContextProvider):
 
     def _writer(self) -> str | None:
         """The user for whom a session that names none would store now."""
-        is_required = destination_of(self._client).require_user
-        return self._client.user_id or storing_user(is_required=is_required)
+        return self._client.user_id or storing_user()
 
 
 def _subject(messages: Sequence[Message]) -> str:

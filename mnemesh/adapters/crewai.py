@@ -146,6 +146,7 @@ class MnemeshMemory(Memory):
                 visibility="private" if private else self.storage.visibility,
                 who=speaker_name(agent_role),
                 source_type=SOURCE_TYPE,
+                scrub=isinstance(step, Saving | SavingByTool),  # else the program has chosen it
             )
             subject = "a task with its result" if is_run else "a note"
             stored = self.storage.guard.call(remember, f"{subject} was not stored")

@@ -16,15 +16,22 @@ from importlib.util import find_spec
 from types import TracebackType
 from typing import Any, Final, NamedTuple, Self, TypeAlias
 
-from mnemesh.adapters.acting import settled, user_for
+from mnemesh.adapters.acting import Choice, settled, user_for
 from mnemesh.adapters.common import destination_of, requires
 from mnemesh.adapters.joined_calls import JoinedCalls
 from mnemesh.adapters.patches import Patch, Patches
-from mnemesh.adapters.runs import Step, passing_on, streaming
+from mnemesh.adapters.runs import Step, noting_errors, passing_on, streaming
 from mnemesh.adapters.store_clients import RunAll, clients_for
-from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, item_draft
+from mnemesh.client import (
+    BlockingClient,
+    Client,
+    InvalidArgument,
+    ItemRecord,
+    UserRequired,
+    item_draft,
+)
 from mnemesh.client.address import Addresses
-from mnemesh.client.conversations import Use, check_overwrite, default_user
+from mnemesh.client.conversations import Use
 from mnemesh.client.wire.values import DEFAULT_ITEM_VISIBILITY, Default
 
 with requires("langgraph"):
@@ -47,11 +54,11 @@ MINUTE: Final = 60.0  # seconds; LangGraph gives TTLs in minutes
 
 
 class _Call(NamedTuple):
-    """What the calls have in common that may share requests. A user of None is nobody."""
+    """What the calls have in common that may share requests."""
 
     kinds: frozenset[type]
-    reader: str | None
-    writer: str | None
+    reader: Choice
+    writer: Choice
 
 
 class MnemeshStore(BaseStore):
@@ -99,12 +106,14 @@ class MnemeshStore(BaseStore):
     def batch(self, ops: Iterable[Op]) -> list[Result]:
         """The result of each operation; reads see the state before the writes of the batch."""
         given = [*ops]
-        return self._clients.run(partial(self._run, self._call_of(given), given))
+        with noting_errors(UserRequired):
+            return self._clients.run(partial(self._run, self._call_of(given), given))
 
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
         """`batch` for asyncio. A user's concurrent calls of the same kind share requests."""
         given = [*ops]
-        return [*await self._joined.submit(given, self._call_of(given))]
+        with noting_errors(UserRequired):
+            return [*await self._joined.submit(given, self._call_of(given))]
 
     async def _arun(self, call: _Call, ops: Sequence[Op]) -> list[Result]:
         return await self._clients.arun(partial(self._run, call, ops))
@@ -114,10 +123,8 @@ class MnemeshStore(BaseStore):
             use: user_for(use, self._user_id, is_required=self._requires_user)
             for use in {*map(_use_of, ops)}
         }
-        if "store" in users and self._user_id is None and default_user() is None:
-            check_overwrite()
-        writer = users.get("store") or users.get("change")
-        return _Call(frozenset(map(type, ops)), users.get("read"), writer)
+        writer = users.get("store") or users.get("change", Choice())
+        return _Call(frozenset(map(type, ops)), users.get("read", Choice()), writer)
 
     def close(self) -> None:
         """Close the connection of the blocking calls. Idempotent; the next call opens another."""

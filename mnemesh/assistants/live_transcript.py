@@ -13,6 +13,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any, BinaryIO
 
+    from mnemesh.scrub import Scrubber
+
 TAIL = 16 << 20
 """Bytes at the end of a transcript that are read at most."""
 LAG_S = 0.5
@@ -30,10 +32,12 @@ class Tail:
     lines that lead up to it, such as a dialog's answer or a call of `forget`.
     """
 
-    def __init__(self, transcript: str | None, harness: str, start: int, last: str) -> None:
+    def __init__(
+        self, transcript: str | None, harness: str, start: int, last: str, scrubber: Scrubber
+    ) -> None:
         from mnemesh.assistants.transcript import Reader  # most prompts do not need it
 
-        self.reader = Reader(harness)
+        self.reader = Reader(harness, scrubber)
         self.end = start
         """Where the next read begins."""
         if not transcript or not os.path.isfile(transcript):

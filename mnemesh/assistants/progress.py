@@ -1,7 +1,7 @@
 """What the hook keeps about a session between its events, in a small file.
 
 The hook keeps this, not the node, because only the hook knows whether a context arrived in time.
-The file has no text, and losing it only makes a context repeat itself.
+The file has no text. Losing it makes a context repeat itself, and lets a reply repeat private text.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from mnemesh.assistants.forgetting import FOLDER as FOLDER
 from mnemesh.assistants.live_transcript import Tail, size_of
 from mnemesh.assistants.speakers import cleaned
 from mnemesh.assistants.steps import ASSISTANT, PROMPT, QUEUED
+from mnemesh.scrub import Scrubber
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -61,6 +62,8 @@ class Progress:
         """The program's id for the last exchange, which a prompt typed meanwhile has too."""
         self.may_forget: bool = saved.get("may_forget", False)
         """Whether anything in the last exchange hints at a request to forget."""
+        self.scrubber = Scrubber(set(saved.get("hidden", ())))
+        """Has the fingerprints of what the messages have hidden."""
         self._is_withdrawn: bool = saved.get("is_withdrawn", False)
         self._read: int = saved.get("read", 0)
         self._unwritten: int | None = saved.get("unwritten")
@@ -78,6 +81,7 @@ class Progress:
             "awaits_consent": self._awaits_consent,
             "turn_id": self.turn_id,
             "may_forget": self.may_forget,
+            "hidden": [*self.scrubber.hidden],
             "is_withdrawn": self._is_withdrawn,
             "read": self._read,
             "unwritten": self._unwritten,
@@ -134,8 +138,8 @@ class Progress:
         An event has only the `last` message of the model, which is often just "Done."; the others
         are in the transcript. If that file lags behind for too long, `last` takes its place.
         """
-        last = cleaned(last).strip()
-        tail = Tail(transcript, harness, self._read, last)
+        last = cleaned(last, self.scrubber, is_reply=True)
+        tail = Tail(transcript, harness, self._read, last, self.scrubber)
         self._read = tail.end
         exchange = tail.reader.exchanges[-1]
         turns = [

@@ -20,11 +20,12 @@ from mnemesh.assistants.steps import (
     objects_in,
     question_and_answer,
 )
-from mnemesh.scrub import scrub
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
+
+    from mnemesh.scrub import Scrubber
 
 SCRIPT = "script"
 """The speaker of the prompts of a headless session."""
@@ -56,9 +57,10 @@ _AFTER_PLAN = "\n\nIf you need specific details from before exiting plan mode"
 _PLAN_FEEDBACK = "\n\nUser feedback on this plan:"
 
 
-def cleaned(text: str | None) -> str:
+def cleaned(text: str | None, scrubber: Scrubber, *, is_reply: bool = False) -> str:
     """What may be stored of a text, without the characters that PostgreSQL refuses."""
-    return scrub((text or "").replace("\x00", "").encode(errors="replace").decode())
+    said = scrubber.scrub((text or "").replace("\x00", "").encode(errors="replace").decode())
+    return (scrubber.without_repeats(said) if is_reply else said).strip()
 
 
 def prompt_steps(parts: list[str], who: str) -> list[Step]:

@@ -16,6 +16,7 @@ import re
 from mnemesh.assistants import claude_code, codex, forgetting
 from mnemesh.assistants.speakers import cleaned
 from mnemesh.assistants.steps import ASSISTANT, MESSAGE, PAUSE, PROMPT, QUEUED, Step
+from mnemesh.scrub import Scrubber
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -38,11 +39,13 @@ class Said:
 
     __slots__ = ("kind", "line", "original", "place", "raw", "text", "who")
 
-    def __init__(self, step: Step, line: dict[str, Any], place: Any) -> None:
+    def __init__(self, step: Step, line: dict[str, Any], place: Any, scrubber: Scrubber) -> None:
         self.kind = step.kind
         self.who = step.who
-        self.text = cleaned(step.text).strip()
-        self.original = self.text if step.original == step.text else cleaned(step.original)
+        self.text = cleaned(step.text, scrubber, is_reply=step.who == ASSISTANT)
+        self.original = (
+            self.text if step.original == step.text else cleaned(step.original, scrubber)
+        )
         self.raw = step.original.strip()
         """With all that is removed today, some of which an earlier release has kept."""
         self.line = {name: line.get(name) for name in ("timestamp", "uuid")}
@@ -78,7 +81,8 @@ class Exchange:
 class Reader:
     """Collects the exchanges of the lines that it is given."""
 
-    def __init__(self, harness: str) -> None:
+    def __init__(self, harness: str, scrubber: Scrubber | None = None) -> None:
+        self._scrubber = scrubber or Scrubber()
         self._lines = codex.Lines() if harness == "codex" else claude_code.Lines()
         self.exchanges = [Exchange()]
         self._is_past_copies = False
@@ -112,7 +116,7 @@ class Reader:
         elif step.kind != PAUSE:
             exchange.forgets = exchange.forgets or forgetting.forgets(step)
             exchange.may_forget = exchange.may_forget or forgetting.hints_at_forgetting(step)
-        if step.is_spoken and (said := Said(step, line, place)).text:
+        if step.is_spoken and (said := Said(step, line, place, self._scrubber)).text:
             exchange.turns.append(said)
             self._last_message = said if step.kind == MESSAGE else None
 

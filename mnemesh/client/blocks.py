@@ -29,13 +29,14 @@ _PROBE: Final[ContextVar[None]] = ContextVar("mnemesh_context_probe")
 class Block:
     """A `with` block that has set a user or a key."""
 
-    __slots__ = ("_generator", "_has_ended", "_outer", "_probe", "has_missed_read", "value")
+    __slots__ = ("_generator", "_has_ended", "_outer", "_probe", "is_general", "value")
 
-    def __init__(self, value: str | None, outer: Block | None) -> None:
+    def __init__(self, value: str | None, outer: Block | None, *, is_general: bool) -> None:
         self.value = value
-        self.has_missed_read = False
-        """Whether code has read after the block's end, and so without its user."""
-        self._outer = outer if outer is not None and outer.value == value else None
+        self.is_general = is_general
+        """Whether it has no user on purpose, unlike the block of a visitor."""
+        is_same = outer is not None and (outer.value, outer.is_general) == (value, is_general)
+        self._outer = outer if is_same else None
         self._has_ended = False
         self._generator = _generator_in_loop()
         self._probe = None if self._generator is None else _PROBE.set(None)
@@ -71,9 +72,11 @@ def open_block(variable: ContextVar[Block | None]) -> Block | None:
 
 
 @contextmanager
-def entering(variable: ContextVar[Block | None], value: str | None) -> Iterator[None]:
+def entering(
+    variable: ContextVar[Block | None], value: str | None, *, is_general: bool = False
+) -> Iterator[None]:
     """Within a `with` block, give the variable a new `Block` with this value."""
-    block = Block(value, open_block(variable))
+    block = Block(value, open_block(variable), is_general=is_general)
     try:
         with setting(variable, block):
             yield

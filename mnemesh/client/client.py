@@ -69,7 +69,13 @@ from mnemesh.client.connection import (
     UserConnection,
     checked_frame,
 )
-from mnemesh.client.conversations import BLOCK, Use, acting_user, check_missing_user
+from mnemesh.client.conversations import (
+    BLOCK,
+    Use,
+    acting_user,
+    check_missing_user,
+    is_without_user,
+)
 from mnemesh.client.drafts import DraftLike, as_memory_draft
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.invocation import invoke
@@ -132,9 +138,9 @@ async def open_client(
     separated by commas.
     `connect_timeout_s`: seconds that calls and subscriptions wait for a node that is not reachable
     or not ready, before they raise NodeUnavailable; `math.inf` waits for ever.
-    `require_user`: a call that stores or reads memories and has no user raises UserRequired, unless
-    it is inside `without_user()`. Pass it in every program that serves people. Projects, their
-    agents and adapters inherit it.
+    `require_user`: every call that stores or reads memories and has no user raises UserRequired,
+    unless it is inside `without_user()`. By default only writes do, once there has been a user.
+    Projects, their agents and adapters inherit it.
     `place` and `patience_s` are earlier names of `address` and `connect_timeout_s`.
 
     Raises InvalidArgument for a wrong address.
@@ -209,8 +215,8 @@ class Client(ItemCalls, SessionCalls):
     def for_user(self, user_id: str, *, include_general: bool = True) -> Client:
         """A client whose every call acts for one end user, and cannot name another.
 
-        It stores memories for that user, and sees those and, with `include_general`, the ones
-        without a user. It shares this client's connection, so it needs no closing.
+        It stores memories for that user, and sees those and, with `include_general`, the global
+        ones without a user. It shares this client's connection, so it needs no closing.
         """
         users = self._chosen("read", user_text(user_id), include_general)
         return Client(self._shared, users, self._agent)
@@ -229,10 +235,10 @@ class Client(ItemCalls, SessionCalls):
             user_text(user_id)
         if known.user_id is not None and (all_users or user_id not in (None, known.user_id)):
             raise InvalidArgument("this client is bound to one user, and cannot act for another")
-        is_required = self._shared.destination.require_user
         named = user_id or known.user_id
-        acting = acting_user(named, use, all_users=all_users, is_required=is_required)
-        return values.Users(acting, general and known.include_general, all_users)
+        acting = acting_user(named, use, all_users=all_users)
+        is_general = acting is None and use != "read" and is_without_user()
+        return values.Users(acting, general and known.include_general, all_users, is_general)
 
     def _watching_users(self) -> values.Users | None:
         """The users of a subscription that begins now."""
@@ -365,6 +371,7 @@ class Client(ItemCalls, SessionCalls):
         vector: Any = None,
         facts: Mapping[str, Any] | None = None,
         hints: str | Iterable[str] = (),
+        scrub: bool | None = None,
         user_id: str | None = None,
     ) -> Remembered:
         """Store a memory; it is committed when this returns.
@@ -387,6 +394,9 @@ class Client(ItemCalls, SessionCalls):
         and `create_link`. They are stored as proposals for review, unless `"apply"` is true.
 
         `hints`: up to 8 questions that the memory answers; a recall with their words finds it.
+
+        `scrub`: remove credentials and `<private>` text, as you should from a note that a model has
+        written. By default, only a memory of the type `turn` is scrubbed.
         """
         if facts is not None and not isinstance(facts, Mapping):
             raise wrong_type("facts", "a dict", facts)
@@ -412,13 +422,16 @@ class Client(ItemCalls, SessionCalls):
             sequence=sequence,
             position=position,
             replaces=id_texts(replaces, "replaces"),
+            scrub=scrub,
         )
         facts_text = json_text(facts, "facts")
         reply = await self._for("store", user_id).request(
             lambda number: messages.Remember(number, draft, facts_text),
             messages.Remembered,
         )
-        return Remembered(reply.memory, reply.deduped, reply.merged, reply.operations)
+        return Remembered(
+            reply.memory, reply.deduped, reply.merged, reply.operations, reply.scrubbed
+        )
 
     async def remember_batch(
         self, drafts: Iterable[DraftLike], *, user_id: str | None = None
@@ -445,6 +458,7 @@ class Client(ItemCalls, SessionCalls):
         visibility: str | None = DEFAULT_VISIBILITY,
         metadata: Mapping[str, Any] | None = None,
         ttl_s: Lifetime | None = None,
+        scrub: bool = True,
         user_id: str | None = None,
     ) -> StoredConversation:
         """Store a conversation: each message is a memory with its speaker, time and position.
@@ -455,6 +469,7 @@ class Client(ItemCalls, SessionCalls):
         append, pass `sequence` and `next_position` of the last result. A message at an occupied
         position replaces the stored one.
         `visibility`: if you leave it out, `private` for an end user and `global` otherwise.
+        `scrub`: with False, credentials and `<private>` text are stored too.
         """
         given = chat_messages(messages)
         draft = MemoryDraft(
@@ -466,13 +481,18 @@ class Client(ItemCalls, SessionCalls):
             visibility=visibility,
             metadata=json_text(metadata),
             ttl_ms=lifetime_ms(ttl_s),
+            scrub=scrub,
         )
         reply = await self._for("store", user_id).request(
             lambda number: RememberMessages(number, draft, given),
             MessagesRemembered,
         )
         return StoredConversation(
-            reply.sequence, reply.next_position, RawIds(reply.memories), reply.deduped
+            reply.sequence,
+            reply.next_position,
+            RawIds(reply.memories),
+            reply.deduped,
+            reply.scrubbed,
         )
 
     async def recall(

@@ -39,6 +39,7 @@ from mnemesh.client.exceptions import (
     ProtocolError,
     Refused,
     UnusableValue,
+    UserRequired,
 )
 from mnemesh.client.pending_request import PendingRequest, pending_request
 from mnemesh.client.repeatable import NOT_ACTIVE, TRANSIENT
@@ -158,8 +159,10 @@ class Destination:
             log.warning("mnemesh: %s", ClientError(notice))  # a reader's log withholds plain texts
         self._notice = notice
 
-    def refusal(self, reply: messages.Failed) -> Refused:
+    def refusal(self, reply: messages.Failed) -> ClientError:
         """The error for a reply, with a hint if the node may be too old for the request."""
+        if reply.code == UserRequired.code:
+            return UserRequired(reply.text)
         if reply.id == 0 and reply.code == Malformed.code:  # requests are validated before sending
             text = self._notice or "the node runs an older protocol and must be upgraded"
             return Refused("node_outdated", text)

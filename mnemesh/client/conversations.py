@@ -13,27 +13,28 @@ A user is set in one of two ways:
 | a `conversation` block       | clients and adapters | is refused                     |
 | an adapter's run for a user  | adapters             | acts for that other user       |
 
-The second is weaker because programs get it without asking, and must keep working.
+The second is weaker because programs get it without asking.
 
 Code that still has the context of a closed block is either the block's own work in the background,
 or someone else's request. Nothing tells the two apart. So what it writes is the user's, which keeps
-that out of everyone else's prompts, and it reads nothing of the user's.
+that out of everyone else's prompts, and its reads are refused.
+
+The node refuses a write without a user once its agent serves users. Another agent of the same
+process may never have seen one, so the client refuses too once the process has had a user's block.
 """
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
+from enum import Enum, auto
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 from mnemesh.client.arguments import user_text
 from mnemesh.client.blocks import Block, entering, open_block
 from mnemesh.client.blocks import setting as setting
-from mnemesh.client.exceptions import ClientError, InvalidArgument, UserRequired
-
-log = logging.getLogger(__name__)
+from mnemesh.client.exceptions import InvalidArgument, UserRequired
 
 Use: TypeAlias = Literal["read", "store", "change"]
 """What a call does with memories. A change concerns those that exist, as `forget` does."""
@@ -49,28 +50,24 @@ class Conversation(NamedTuple):
 _KEY: Final[ContextVar[Block | None]] = ContextVar("mnemesh_conversation_key", default=None)
 _INHERITED: Final[ContextVar[str | None]] = ContextVar("mnemesh_inherited_user", default=None)
 BLOCK: Final[ContextVar[Block | None]] = ContextVar("mnemesh_user_block", default=None)
-"""The block that has set the user; that of `without_user` has the value None.
+"""The block that has set the user; its value is None for a visitor and in `without_user`.
 
 Public, so that a call outside of any block pays for one lookup."""
 
-MEMORY_FOR_NOBODY: Final = (
-    "a memory is being stored without a user, so every user can read it. This process serves "
-    "users, and may have lost one in a thread, a generator or a background task. Pass "
-    "`require_user=True` to the client to refuse such calls, and store general memories inside "
-    "`mnemesh.without_user()`."
-)
-LATE_READ: Final = (
-    "a call reads after its `conversation` block has closed, so it gets none of that user's "
-    "memories. Keep the block open until the work is done, or use a client from `for_user`."
-)
+
+class _Unset(Enum):
+    UNSET = auto()
+
+    def __repr__(self) -> str:
+        return "..."
+
 
 _has_had_user = False
-_given_warnings: Final[set[str]] = set()
 
 
 @contextmanager
 def conversation(
-    key: str | None = None, *, user_id: str | None = None, inherit: bool = True
+    key: str | None = None, *, user_id: str | _Unset | None = _Unset.UNSET, inherit: bool = True
 ) -> Iterator[Conversation]:
     """Within a `with` block, act for one end user in one conversation.
 
@@ -78,25 +75,29 @@ def conversation(
             crew.kickoff()
 
     `user_id`: every client and adapter that names no user acts for this one, as with `for_user`.
-    A call that names another user, or asks for `all_users`, raises InvalidArgument.
+    A call that names another user, or asks for `all_users`, raises InvalidArgument. None stands for
+    a visitor, who reads general memories and stores nothing.
     `key`: the session in which adapters store their turns.
-    `inherit`: an inner block keeps whichever of the two it leaves out. With False it ignores the
-    blocks and runs around it, as the block for a server's request or a worker's job should.
+    `inherit`: a block without the argument `user_id` keeps the user and the key of the blocks and
+    runs around it, unless this is False. A block with that argument always starts afresh.
 
     Tasks and the threads of frameworks get both. One that outlives the block still stores for the
-    user, but reads nothing of theirs. To store a general memory from inside, use `without_user`.
+    user, but its reads raise UserRequired. To store a general memory, use `without_user`.
     """
     global _has_had_user
     if key is not None and not (isinstance(key, str) and key.strip()):
         raise InvalidArgument("key: expected a string that is not empty")
-    if user_id is not None:
-        user_text(user_id)
-        if inherit:
-            acting_user(user_id, "read")  # refuses another user than that of an outer block
-        _has_had_user = True
+    if isinstance(user_id, _Unset):
+        user_block = _given_or_inherited(BLOCK, None, inherit)
+    else:
+        if user_id is not None:
+            user_text(user_id)
+            _has_had_user = True
+        inherit = False
+        user_block = entering(BLOCK, user_id)
     with (
         _given_or_inherited(_KEY, key, inherit),
-        _given_or_inherited(BLOCK, user_id, inherit),
+        user_block,
         setting(_INHERITED, _INHERITED.get() if inherit else None),
     ):
         yield current_conversation()
@@ -112,7 +113,7 @@ def _given_or_inherited(
 
 @contextmanager
 def without_user() -> Iterator[None]:
-    """Within a `with` block, act for nobody on purpose, also with `require_user`.
+    """Within a `with` block, act for nobody on purpose, and mark the writes as general.
 
         with mnemesh.without_user():
             desk.remember("The shop opens at nine")  # a general memory, for all users
@@ -120,7 +121,14 @@ def without_user() -> Iterator[None]:
     It sets aside the user of a `conversation` or of an adapter's run. A client from `for_user`
     keeps its user, and the conversation keeps its key.
     """
-    with entering(BLOCK, None), setting(_INHERITED, None):
+    with entering(BLOCK, None, is_general=True), setting(_INHERITED, None):
+        yield
+
+
+@contextmanager
+def outside_blocks() -> Iterator[None]:
+    """As `without_user`, but without the mark, for code that has chosen its user already."""
+    with setting(BLOCK, None), setting(_INHERITED, None):
         yield
 
 
@@ -133,13 +141,8 @@ def _value_of(block: Block | None) -> str | None:
     return None if block is None else block.value
 
 
-def acting_user(
-    named: str | None, use: Use, *, all_users: bool = False, is_required: bool = False
-) -> str | None:
-    """The user of a call that names this one or none. Raises InvalidArgument.
-
-    `is_required`: the client has `require_user`, and would rather have a call refused than guess.
-    """
+def acting_user(named: str | None, use: Use, *, all_users: bool = False) -> str | None:
+    """The user of a call that names this one or none. Raises InvalidArgument."""
     block = BLOCK.get()
     if block is None or block.value is None:
         return named
@@ -152,53 +155,32 @@ def acting_user(
         return block.value
     if named is not None or all_users or use == "read":
         return named
-    return None if is_required and block.has_leaked_here() else block.value
+    return None if block.has_leaked_here() else block.value
 
 
 def check_missing_user(use: Use, *, is_required: bool) -> None:
-    """Judge a call that has no user. Raises UserRequired, or may log a warning."""
-    if not (is_required or _has_had_user) or is_without_user():
+    """Raises UserRequired for a call without a user, if it may have lost one."""
+    if is_without_user():
         return
     block = BLOCK.get()
-    if is_required:
-        cause = "has no user" if block is None else "is outside the block that it came from"
-        raise UserRequired(
-            f"this call {cause}, and the client has `require_user=True`. Name its user with "
-            "`for_user` or `mnemesh.conversation`, or enclose it in `mnemesh.without_user()` if "
-            "it concerns the general memories"
-        )
-    if use == "store":
-        _warn_once(MEMORY_FOR_NOBODY)
-    elif use == "read" and block is not None and block.value is not None:
-        block.has_missed_read = True
-        _warn_once(LATE_READ)
-
-
-def check_overwrite() -> None:
-    """Before a put of items that names no user. Raises UserRequired if it could lose data.
-
-    A program reads an item, changes it and puts it back. After its block has closed, the read
-    finds nothing of the user's, and the put would replace what they have.
-    """
-    block = BLOCK.get()
-    if block is not None and block.has_missed_read and not block.is_open():
-        raise UserRequired(
-            "this call would replace a user's item after a read that could not see it, since "
-            "their `conversation` block has closed; use a client from `for_user` for both"
-        )
-
-
-def _warn_once(text: str) -> None:
-    if text not in _given_warnings:
-        _given_warnings.add(text)
-        warning = ClientError(f"{text} This warning is logged once.")
-        log.warning("mnemesh: %s", warning)  # a reader's log withholds plain texts
+    if has_outlived_block():
+        cause = "is outside the `conversation` block that it came from"
+    elif is_required:
+        cause = "has no user, and the client has `require_user=True`"
+    elif use == "store" and (_has_had_user or (block is not None and not block.is_general)):
+        cause = "has no user, and this process serves users"
+    else:
+        return
+    raise UserRequired(
+        f"this call {cause}. Name its user with `for_user` or an open `mnemesh.conversation`, or "
+        "enclose it in `mnemesh.without_user()` if it concerns the general memories"
+    )
 
 
 def is_without_user() -> bool:
     """Whether the caller is inside `without_user`."""
     block = open_block(BLOCK)
-    return block is not None and block.value is None
+    return block is not None and block.is_general
 
 
 def has_outlived_block() -> bool:
@@ -212,9 +194,9 @@ def default_user() -> str | None:
     return _value_of(open_block(BLOCK)) or _INHERITED.get()
 
 
-def storing_user(*, is_required: bool = False) -> str | None:
+def storing_user() -> str | None:
     """The user for whom an adapter stores: the `default_user`, else that of a closed block."""
-    return default_user() or acting_user(None, "store", is_required=is_required)
+    return default_user() or acting_user(None, "store")
 
 
 def storing_key() -> str | None:

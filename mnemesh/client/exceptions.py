@@ -30,7 +30,9 @@ class UnusableValue(InvalidArgument, TypeError, ValueError, AttributeError, Over
 
 
 class UserRequired(InvalidArgument):
-    """A client with `require_user` was called without a user; nothing was sent."""
+    """A call has no user and may have lost one; nothing was stored."""
+
+    code = "user_required"
 
 
 class NodeUnavailable(ClientError):

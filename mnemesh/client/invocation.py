@@ -17,8 +17,8 @@ from mnemesh.client.conversations import (
     Use,
     acting_user,
     check_missing_user,
-    check_overwrite,
     has_outlived_block,
+    is_without_user,
 )
 from mnemesh.client.exceptions import ClientError, InvalidArgument, ProtocolError, UnusableValue
 from mnemesh.client.records import convert
@@ -35,9 +35,13 @@ log = logging.getLogger(__name__)
 NDJSON: Final = "application/x-ndjson"
 MAX_NAMED_LEFTOVERS: Final = 5
 STORES: Final = frozenset(
-    ("append_turns", "end_session", "import_memories", "put_items", "remember", "remember_batch")
+    (
+        *("append_turns", "end_session", "import_memories", "put_items", "remember"),
+        *("remember_batch", "add_alias", "add_assertion", "supersede_assertion", "change_ontology"),
+        *("change_ontology_batch", "propose_change", "propose_changes"),
+    )
 )
-"""The operations that store a text as a memory."""
+"""The operations that store a caller's text."""
 RETURN_SUMMARY: Final = ("start_session", "end_session")
 """Writes whose result has a stored text, which a closed block must not get."""
 NEEDS_NO_USER: Final = frozenset(("erase_selection", "issue_token"))
@@ -92,14 +96,13 @@ def _for_acting_user(
         connection = UserConnection(connection, None)
     users = connection.users or Users()
     named = users.user_id if fields.get("user_id") is None else fields["user_id"]
-    if operation == "put_items" and named is None:
-        check_overwrite()
     use = _use_of(operation, fields, is_read)
-    is_required = connection.destination.require_user
-    all_users = bool(fields.get("all_users"))
-    user_id = acting_user(named, use, all_users=all_users, is_required=is_required)
-    if user_id is None and operation not in NEEDS_NO_USER and not _each_names_user(fields):
-        check_missing_user(use, is_required=is_required)
+    user_id = acting_user(named, use, all_users=bool(fields.get("all_users")))
+    if user_id is None and use != "read" and is_without_user():
+        users = msgspec.structs.replace(users, is_general=True)
+        return UserConnection(connection.connection, users, connection.agent), fields
+    if user_id is None and operation not in NEEDS_NO_USER and not _says_whose(fields):
+        check_missing_user(use, is_required=connection.destination.require_user)
     if user_id == named:
         return connection, fields
     if "user_id" in fields:
@@ -122,15 +125,17 @@ def _use_of(operation: str, fields: Mapping[str, Any], is_read: bool) -> Use:
     return "store" if operation in STORES else "change"
 
 
-def _each_names_user(fields: Mapping[str, Any]) -> bool:
-    """Whether it is a batch or an import in which each memory has a user of its own."""
+def _says_whose(fields: Mapping[str, Any]) -> bool:
+    """Whether a call is marked as general, or each of its memories has that mark or a user."""
+    if fields.get("general"):
+        return True
     batch = fields.get("lines") or fields.get("memories")
-    return isinstance(batch, Sequence) and all(map(_names_user, batch))
+    return isinstance(batch, Sequence) and all(map(_has_user_or_mark, batch))
 
 
-def _names_user(memory: object) -> bool:
+def _has_user_or_mark(memory: object) -> bool:
     if isinstance(memory, Mapping):
-        return bool(memory.get("user_id") or memory.get("to_user"))
+        return bool(memory.get("user_id") or memory.get("to_user") or memory.get("general"))
     return bool(getattr(memory, "user_id", None))
 
 

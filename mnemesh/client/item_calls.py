@@ -25,7 +25,7 @@ from mnemesh.client.arguments import (
     json_text,
 )
 from mnemesh.client.connection import Route, UserConnection
-from mnemesh.client.conversations import Use, check_overwrite
+from mnemesh.client.conversations import Use
 from mnemesh.client.drafts import ItemLike, KeyLike, Labels, as_item_draft, as_item_key, item_draft
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.values import (
@@ -85,8 +85,6 @@ class ItemCalls(ABC):
         An item may also have `index` and `ttl_s`, or come from `item_draft`. Up to 500 are sent at
         once. After an error some may be stored.
         """
-        if self.user_id is None:
-            check_overwrite()
         kind = messages.PutSharedItems if shared else messages.PutItems
         if isinstance(visibility, Default):
             visibility = "global" if shared else "private"

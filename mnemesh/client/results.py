@@ -15,6 +15,7 @@ class Remembered(msgspec.Struct, frozen=True):
     deduped: bool  # an equal memory existed; its `seen_count` was increased
     merged: tuple[str, ...] = ()  # fields of the existing memory that this call changed
     operations: tuple[GraphOperation, ...] = ()  # one per knowledge graph fact given, in order
+    scrubbed: bool = False  # the node has removed credentials or private text
 
     @property
     def id(self) -> str:
@@ -29,8 +30,10 @@ class StoredConversation(ReadableRepr, msgspec.Struct, frozen=True):
     next_position: int  # position of its next turn
     memories: tuple[bytes, ...]  # ids of the turns with a text, 16 bytes each, in order
     deduped: bool  # all existed already
+    scrubbed: int = 0  # messages from which the node has removed credentials or private text
 
     _SHOWN = ("sequence", "next_position", "memory_ids", "deduped")
+    _SHOWN_UNLESS_EMPTY = ("scrubbed",)
 
     @property
     def memory_ids(self) -> tuple[str, ...]:

@@ -119,7 +119,7 @@ class SessionCalls(ABC):
         position: int | None = None,
         tags: str | Iterable[str] = (),
         visibility: Literal["global", "private"] | None = None,
-        scrub: bool = False,
+        scrub: bool = True,
         ttl_s: Lifetime | None = None,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
@@ -129,8 +129,8 @@ class SessionCalls(ABC):
         Without `only_new`, they may include history. If a message was edited or regenerated, the
         stored turns from there on are superseded. `position`: that of the first message; without
         it, the node compares the texts.
-        `scrub` removes credentials and `<private>` text, as the hooks do. The new turns expire
-        after `ttl_s`, which is a number of seconds or a timedelta.
+        The node removes credentials and `<private>` text, unless `scrub` is False. The new turns
+        expire after `ttl_s`, which is a number of seconds or a timedelta.
         """
         if only_new and idempotency_key is None:
             idempotency_key = uuid4().hex
@@ -143,15 +143,22 @@ class SessionCalls(ABC):
             position=position,
             tags=as_tuple(tags, "tags"),
             visibility=visibility,
-            scrub=scrub or None,  # earlier nodes refuse the field
+            scrub=None if scrub else False,
             ttl_seconds=lifetime_seconds(ttl_s),
         )
 
     async def end_session(
-        self, session: str, *, user_id: str | None = None, summary: str | None = None
+        self,
+        session: str,
+        *,
+        user_id: str | None = None,
+        summary: str | None = None,
+        scrub: bool = True,
     ) -> types.SessionInfo:
-        """End a session; without a `summary` it gets an extractive one."""
-        return await self.api.end_session(session=session, user_id=user_id, summary=summary)
+        """End a session; without a `summary` it gets an extractive one. `scrub` is as for turns."""
+        return await self.api.end_session(
+            session=session, user_id=user_id, summary=summary, scrub=None if scrub else False
+        )
 
 
 def _message_fields(message: ChatMessage) -> Any:

@@ -124,6 +124,7 @@ class BlockingCalls(ABC):
         vector: Any = None,
         facts: Mapping[str, Any] | None = None,
         hints: str | Iterable[str] = (),
+        scrub: bool | None = None,
         user_id: str | None = None,
         **unknown: Never,
     ) -> Remembered:
@@ -147,6 +148,9 @@ class BlockingCalls(ABC):
         and `create_link`. They are stored as proposals for review, unless `"apply"` is true.
 
         `hints`: up to 8 questions that the memory answers; a recall with their words finds it.
+
+        `scrub`: remove credentials and `<private>` text, as you should from a note that a model has
+        written. By default, only a memory of the type `turn` is scrubbed.
         """
         return self._call(
             lambda client: client.remember(
@@ -171,6 +175,7 @@ class BlockingCalls(ABC):
                 vector=vector,
                 facts=facts,
                 hints=hints,
+                scrub=scrub,
                 user_id=user_id,
                 **unknown,
             )
@@ -197,6 +202,7 @@ class BlockingCalls(ABC):
         visibility: str | None = DEFAULT_VISIBILITY,
         metadata: Mapping[str, Any] | None = None,
         ttl_s: Lifetime | None = None,
+        scrub: bool = True,
         user_id: str | None = None,
         **unknown: Never,
     ) -> StoredConversation:
@@ -208,6 +214,7 @@ class BlockingCalls(ABC):
         append, pass `sequence` and `next_position` of the last result. A message at an occupied
         position replaces the stored one.
         `visibility`: if you leave it out, `private` for an end user and `global` otherwise.
+        `scrub`: with False, credentials and `<private>` text are stored too.
         """
         return self._call(
             lambda client: client.remember_messages(
@@ -219,6 +226,7 @@ class BlockingCalls(ABC):
                 visibility=visibility,
                 metadata=metadata,
                 ttl_s=ttl_s,
+                scrub=scrub,
                 user_id=user_id,
                 **unknown,
             )
@@ -686,7 +694,7 @@ class BlockingCalls(ABC):
         position: int | None = None,
         tags: str | Iterable[str] = (),
         visibility: Literal["global", "private"] | None = None,
-        scrub: bool = False,
+        scrub: bool = True,
         ttl_s: Lifetime | None = None,
         **unknown: Never,
     ) -> types.AppendedTurns:
@@ -697,8 +705,8 @@ class BlockingCalls(ABC):
         Without `only_new`, they may include history. If a message was edited or regenerated, the
         stored turns from there on are superseded. `position`: that of the first message; without
         it, the node compares the texts.
-        `scrub` removes credentials and `<private>` text, as the hooks do. The new turns expire
-        after `ttl_s`, which is a number of seconds or a timedelta.
+        The node removes credentials and `<private>` text, unless `scrub` is False. The new turns
+        expire after `ttl_s`, which is a number of seconds or a timedelta.
         """
         return self._call(
             lambda client: client.append_turns(
@@ -722,9 +730,12 @@ class BlockingCalls(ABC):
         *,
         user_id: str | None = None,
         summary: str | None = None,
+        scrub: bool = True,
         **unknown: Never,
     ) -> types.SessionInfo:
-        """End a session; without a `summary` it gets an extractive one."""
+        """End a session; without a `summary` it gets an extractive one. `scrub` is as for turns."""
         return self._call(
-            lambda client: client.end_session(session, user_id=user_id, summary=summary, **unknown)
+            lambda client: client.end_session(
+                session, user_id=user_id, summary=summary, scrub=scrub, **unknown
+            )
         )

@@ -26,7 +26,13 @@ class BlockingApi:
         self._invoke = invoke
 
     def add_alias(
-        self, entity: str, *, alias: str, agent_id: str | None = None, user_id: str | None = None
+        self,
+        entity: str,
+        *,
+        alias: str,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        general: bool | None = None,
     ) -> types.AliasAdded:
         """Add another name of an entity.
 
@@ -37,7 +43,13 @@ class BlockingApi:
         return self._invoke(
             "add_alias",
             mnemesh.types.AliasAdded,
-            {"entity": entity, "agent_id": agent_id, "user_id": user_id, "alias": alias},
+            {
+                "entity": entity,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "alias": alias,
+                "general": general,
+            },
             is_read=False,
         )
 
@@ -59,6 +71,7 @@ class BlockingApi:
         source_kind: str | None = None,
         source_id: str | None = None,
         source_path: str | None = None,
+        general: bool | None = None,
     ) -> types.AssertionAdded:
         """Add what somebody said about an entity.
 
@@ -83,6 +96,7 @@ class BlockingApi:
                 "source_kind": source_kind,
                 "source_id": source_id,
                 "source_path": source_path,
+                "general": general,
             },
             is_read=False,
         )
@@ -176,6 +190,7 @@ class BlockingApi:
         description: str | None = None,
         read_policy: Literal["isolated", "shared", "group"] | None = None,
         policy_group: str | None = None,
+        serves_users: bool | None = None,
         project: str | None = None,
         home: str | None = None,
         after: str | None = None,
@@ -199,6 +214,7 @@ class BlockingApi:
                 "description": description,
                 "read_policy": read_policy,
                 "policy_group": policy_group,
+                "serves_users": serves_users,
                 "project": project,
                 "home": home,
                 "after": after,
@@ -224,6 +240,7 @@ class BlockingApi:
         agent_id: str | None = None,
         user_id: str | None = None,
         harness: str | None = None,
+        general: bool | None = None,
         only_new: bool | None = None,
         idempotency_key: str | None = None,
         position: int | None = None,
@@ -246,11 +263,12 @@ class BlockingApi:
         whose text and `created_at` it does not know, and supersedes nothing. Otherwise, if a
         message differs from the turn at its place, as after an edit, the turns from there on are
         superseded. `position` is that of the first message; without it, the node guesses.
-        `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text, as the
-        hooks do. The other fields apply to each stored turn. Forgotten messages are left out. So
-        are those from before an erasure of their user or the deletion of their session, unless they
-        are `imported`.
+        `entities` replaces the checkpoint. Credentials and `<private>` text are removed, unless
+        `scrub` is false. The other fields apply to each stored turn. Forgotten messages are left
+        out. So are those from before an erasure of their user or the deletion of their session,
+        unless they are `imported`.
 
+        Defaults: `scrub=True`.
         HTTP: `POST /api/sessions/append`. Access: remember.
         """
         return self._invoke(
@@ -262,6 +280,7 @@ class BlockingApi:
                 "user_id": user_id,
                 "harness": harness,
                 "messages": messages,
+                "general": general,
                 "only_new": only_new,
                 "idempotency_key": idempotency_key,
                 "position": position,
@@ -525,6 +544,7 @@ class BlockingApi:
         risk: Literal["low", "medium", "high", "review_required", "blocked"] | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
+        general: bool | None = None,
         dry_run: bool | None = None,
         propose: bool | None = None,
     ) -> types.ChangeMade:
@@ -550,6 +570,7 @@ class BlockingApi:
                 "risk": risk,
                 "agent_id": agent_id,
                 "user_id": user_id,
+                "general": general,
                 "dry_run": dry_run,
                 "propose": propose,
             },
@@ -566,6 +587,7 @@ class BlockingApi:
         source_root: str | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
+        general: bool | None = None,
         dry_run: bool | None = None,
         propose: bool | None = None,
     ) -> types.ChangesMade:
@@ -588,6 +610,7 @@ class BlockingApi:
                 "operations": operations,
                 "agent_id": agent_id,
                 "user_id": user_id,
+                "general": general,
                 "dry_run": dry_run,
                 "propose": propose,
             },
@@ -1213,6 +1236,8 @@ class BlockingApi:
         agent_id: str | None = None,
         user_id: str | None = None,
         summary: str | None = None,
+        general: bool | None = None,
+        scrub: bool | None = None,
         entities: Sequence[str] | None = None,
         captured_at: datetime | date | str | None = None,
     ) -> types.SessionInfo:
@@ -1220,8 +1245,10 @@ class BlockingApi:
 
         `summary` replaces the session's summary, and `entities` its checkpoint.
 
-        `captured_at` is the time of an end that has waited in a queue.
+        The summary is scrubbed like a turn, unless `scrub` is false. `captured_at` is the time of
+        an end that has waited in a queue.
 
+        Defaults: `scrub=True`.
         HTTP: `POST /api/sessions/end`. Access: remember.
         """
         return self._invoke(
@@ -1232,6 +1259,8 @@ class BlockingApi:
                 "agent_id": agent_id,
                 "user_id": user_id,
                 "summary": summary,
+                "general": general,
+                "scrub": scrub,
                 "entities": entities,
                 "captured_at": captured_at,
             },
@@ -3034,6 +3063,7 @@ class BlockingApi:
         filters: RecallFilters | types.OwnFilters | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
+        general: bool | None = None,
         if_version: str | None = None,
         content: str | None = None,
         type: str | None = None,
@@ -3062,6 +3092,7 @@ class BlockingApi:
                 "filters": filters,
                 "agent_id": agent_id,
                 "user_id": user_id,
+                "general": general,
                 "if_version": if_version,
                 "content": content,
                 "type": type,
@@ -3283,6 +3314,7 @@ class BlockingApi:
         risk: Literal["low", "medium", "high", "review_required", "blocked"] | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
+        general: bool | None = None,
     ) -> types.ProposalInfo:
         """Store an operation for a later decision.
 
@@ -3306,6 +3338,7 @@ class BlockingApi:
                 "risk": risk,
                 "agent_id": agent_id,
                 "user_id": user_id,
+                "general": general,
             },
             is_read=False,
         )
@@ -3316,6 +3349,7 @@ class BlockingApi:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
+        general: bool | None = None,
     ) -> types.ProposalList:
         """Store operations for a later decision.
 
@@ -3326,7 +3360,7 @@ class BlockingApi:
         return self._invoke(
             "propose_changes",
             mnemesh.types.ProposalList,
-            {"agent_id": agent_id, "user_id": user_id, "proposals": proposals},
+            {"agent_id": agent_id, "user_id": user_id, "proposals": proposals, "general": general},
             is_read=False,
         )
 
@@ -3368,6 +3402,7 @@ class BlockingApi:
         shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
+        general: bool | None = None,
     ) -> types.Count:
         """Store JSON objects under keys, replacing existing ones.
 
@@ -3387,6 +3422,7 @@ class BlockingApi:
                 "shared": shared,
                 "agent_id": agent_id,
                 "user_id": user_id,
+                "general": general,
             },
             is_read=False,
         )
@@ -3617,6 +3653,7 @@ class BlockingApi:
         content: str | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
+        general: bool | None = None,
         project: str | None = None,
         type: str | None = None,
         tags: Sequence[str] | None = None,
@@ -3636,6 +3673,7 @@ class BlockingApi:
         created_at: datetime | date | str | None = None,
         replaces: Sequence[str] | None = None,
         vector: Sequence[float] | None = None,
+        scrub: bool | None = None,
         chunks: Sequence[str] | None = None,
         messages: Sequence[types.MessageInput] | None = None,
         facts: types.FactsInput | None = None,
@@ -3658,6 +3696,7 @@ class BlockingApi:
                 "content": content,
                 "agent_id": agent_id,
                 "user_id": user_id,
+                "general": general,
                 "project": project,
                 "type": type,
                 "tags": tags,
@@ -3677,6 +3716,7 @@ class BlockingApi:
                 "created_at": created_at,
                 "replaces": replaces,
                 "vector": vector,
+                "scrub": scrub,
                 "chunks": chunks,
                 "messages": messages,
                 "facts": facts,
@@ -3691,18 +3731,25 @@ class BlockingApi:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
+        general: bool | None = None,
         project: str | None = None,
     ) -> types.StoredBatch:
         """Store up to 500 memories; each has its own result.
 
-        Memories to store; `agent_id` and `project` are defaults, and `user_id` is that of all.
+        Memories to store; `user_id` is that of all, and the other fields are their defaults.
 
         HTTP: `POST /api/memory/remember/batch`. Access: remember.
         """
         return self._invoke(
             "remember_batch",
             mnemesh.types.StoredBatch,
-            {"memories": memories, "agent_id": agent_id, "user_id": user_id, "project": project},
+            {
+                "memories": memories,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "general": general,
+                "project": project,
+            },
             is_read=False,
         )
 
@@ -4296,6 +4343,7 @@ class BlockingApi:
         ]
         | None = None,
         speaker: str | None = None,
+        general: bool | None = None,
     ) -> types.AssertionAdded:
         """Replace an assertion by a newer one.
 
@@ -4313,6 +4361,7 @@ class BlockingApi:
                 "content": content,
                 "predicate": predicate,
                 "speaker": speaker,
+                "general": general,
             },
             is_read=False,
         )

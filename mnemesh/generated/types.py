@@ -61,7 +61,10 @@ class AgentDelivery(Record, frozen=True, kw_only=True):
 
 
 class AgentInfo(Record, frozen=True, kw_only=True):
-    """An agent of this node; `policy_group` is the group of the read policy `group`."""
+    """An agent of this node; `policy_group` is the group of the read policy `group`.
+
+    An agent that `serves_users` refuses a write that has neither a user nor the mark `general`.
+    """
 
     id: str
     name: str
@@ -69,6 +72,7 @@ class AgentInfo(Record, frozen=True, kw_only=True):
     read_policy: str
     policy_group: str | None
     project: str | None
+    serves_users: bool
     project_id: str | None = None
 
 
@@ -178,7 +182,8 @@ class AppendedTurns(Record, frozen=True, kw_only=True):
     `known` messages were stored before. They include those that are `forgotten` by now, and
     `unmatched` ones that only precede a stored turn, as a summary does. `erased` messages may be
     from before an erasure. `skipped` ones are system messages, or have no text. Of the new turns,
-    `shortened` were too long to store whole. They took the place of `superseded` stored turns.
+    `shortened` were too long to store whole. They took the place of `superseded` stored turns. The
+    node has removed credentials or private text from `scrubbed` of the messages.
     """
 
     session: str
@@ -191,6 +196,7 @@ class AppendedTurns(Record, frozen=True, kw_only=True):
     skipped: int | None = None
     shortened: int | None = None
     superseded: int | None = None
+    scrubbed: int | None = None
 
 
 class AspectBranch(Record, frozen=True, kw_only=True):
@@ -414,6 +420,7 @@ class CheckedLine(Record, frozen=True, kw_only=True):
     merged: list[str] | None = None
     id: str | None = None
     past_ttl: str | None = None
+    scrubbed: bool | None = None
 
 
 class ClaimExplanation(Record, frozen=True, kw_only=True):
@@ -727,6 +734,7 @@ class DuplicateMemory(Record, frozen=True, kw_only=True):
     merged: list[str] | None = None
     status: int | None = None
     operations: list[FactOutcome] | None = None
+    scrubbed: bool | None = None
 
 
 class DuplicateName(Record, frozen=True, kw_only=True):
@@ -1459,6 +1467,7 @@ class ImportLine(TypedDict, total=False):
     content: Required[str]
     agent_id: str
     user_id: str
+    general: bool
     project: str
     type: str
     tags: Sequence[str]
@@ -1478,6 +1487,7 @@ class ImportLine(TypedDict, total=False):
     created_at: datetime | date | str
     replaces: Sequence[str]
     vector: Sequence[float]
+    scrub: bool
     format: int
     id: str
     epochs: Sequence[int]
@@ -1524,6 +1534,7 @@ class ImportedLine(Record, frozen=True, kw_only=True):
     deduped: bool
     merged: list[str] | None = None
     past_ttl: str | None = None
+    scrubbed: bool | None = None
 
 
 class ImportedSession(TypedDict, total=False):
@@ -2001,6 +2012,7 @@ class MemoryInput(TypedDict, total=False):
     content: Required[str]
     agent_id: str
     user_id: str
+    general: bool
     project: str
     type: str
     tags: Sequence[str]
@@ -2020,6 +2032,7 @@ class MemoryInput(TypedDict, total=False):
     created_at: datetime | date | str
     replaces: Sequence[str]
     vector: Sequence[float]
+    scrub: bool
 
 
 class MemoryList(Record, frozen=True, kw_only=True):
@@ -2195,7 +2208,10 @@ class NetworkNode(Record, frozen=True, kw_only=True):
 
 
 class NewMemory(Record, frozen=True, kw_only=True):
-    """A memory that was just stored; `tags` are comma-separated."""
+    """A memory that was just stored; `tags` are comma-separated.
+
+    It is `scrubbed` if the node has removed credentials or private text from it.
+    """
 
     id: str
     kind: str
@@ -2230,6 +2246,7 @@ class NewMemory(Record, frozen=True, kw_only=True):
     deduped: bool
     status: int | None = None
     operations: list[FactOutcome] | None = None
+    scrubbed: bool | None = None
     user_id: str | None = None
     node: str | None = None
 
@@ -2904,7 +2921,8 @@ class SessionInfo(Record, frozen=True, kw_only=True):
     """A session. `summary_kind` is `given`, `model`, or `extractive` for quotations from turns.
 
     `checkpoint` has the ids of the entities that it is about. `turn_count` counts the turns that
-    can be read, whereas `next_position` also counts removed ones.
+    can be read, whereas `next_position` also counts removed ones. `scrubbed` says that the node has
+    removed credentials or private text from the summary that this call gave.
     """
 
     session: str
@@ -2918,6 +2936,7 @@ class SessionInfo(Record, frozen=True, kw_only=True):
     summary_kind: str | None
     checkpoint: list[str]
     turn_count: int | None = None
+    scrubbed: bool | None = None
 
 
 class SessionPage(Record, frozen=True, kw_only=True):
@@ -3087,6 +3106,7 @@ class StoredChunks(Record, frozen=True, kw_only=True):
     group_id: str
     ids: list[str]
     deduped: bool
+    scrubbed: bool | None = None
 
 
 class StoredLink(Record, frozen=True, kw_only=True):
@@ -3111,12 +3131,16 @@ class StoredLink(Record, frozen=True, kw_only=True):
 
 
 class StoredMessages(Record, frozen=True, kw_only=True):
-    """The memories of a conversation, and the position of its next message."""
+    """The memories of a conversation, and the position of its next message.
+
+    The node has removed credentials or private text from `scrubbed` of the messages.
+    """
 
     sequence: str
     next_position: int
     ids: list[str]
     deduped: bool
+    scrubbed: int
 
 
 class SubjectMatchInfo(Record, frozen=True, kw_only=True):
@@ -3325,6 +3349,7 @@ class Transcript(Record, frozen=True, kw_only=True):
     summary_kind: str | None
     checkpoint: list[str]
     turn_count: int | None = None
+    scrubbed: bool | None = None
     turns: list[MemoryInfo]
     contexts: list[ReceivedContext]
     has_more: bool

@@ -195,6 +195,11 @@ async def _answer(call: Call, given: Input) -> JsonObject:
     return as_json(result)
 
 
+async def _remember(sender: Sender, given: Mapping[str, Any], context: str) -> ShownTask:
+    """The sender is another agent, so no person has chosen the text."""
+    return await _answering(remember, _stored)(sender, {"scrub": True, **given}, context)
+
+
 def _stored(answer: Mapping[str, Any]) -> dict[str, Any]:
     return {"memories": answer["ids"] if "ids" in answer else [answer["id"]]}
 
@@ -254,7 +259,7 @@ SKILLS: Final[Mapping[str, Skill]] = {
         remember,
         "Store a memory. Duplicates are not stored twice. replaces: ids of memories it supersedes.",
         '{"skill": "remember", "content": "The deploy is on Friday", "tags": ["deploy"]}',
-        _answering(remember, _stored),
+        _remember,
     ),
     "recall": Skill(
         recall,

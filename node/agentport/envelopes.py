@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from mnemesh.client.exceptions import ProtocolError
 from mnemesh.client.wire import messages
@@ -10,12 +10,24 @@ from mnemesh.client.wire.codec import read_request
 from mnemesh.client.wire.values import Users
 from storage.model import AgentId, Hlc
 
+_ONLY_MARK: Final = Users(is_general=True)
+
+
+class WriteTerms(NamedTuple):
+    """What a write brings along; see the fields of `Call` with these names."""
+
+    seen: Hlc | None = None
+    is_general: bool = False
+
+
+NO_TERMS: Final = WriteTerms()
+
 
 class Unwrapped(NamedTuple):
     """A request, and what its envelopes say; None for an envelope that it does not have."""
 
     request: messages.NumberedRequest | messages.Cancel
-    seen: Hlc | None
+    terms: WriteTerms
     agent_id: AgentId | None
     users: Users | None
 
@@ -41,4 +53,5 @@ def unwrap(body: bytes) -> Unwrapped:
         raise ProtocolError("a request can have only one time, agent and user, in that order")
     if (agent_id or users) and isinstance(request, messages.Control):
         raise ProtocolError("this message cannot be sent for a user or an agent")
-    return Unwrapped(request, seen, agent_id, users)
+    terms = WriteTerms(seen, users is not None and users.is_general)
+    return Unwrapped(request, terms, agent_id, None if users == _ONLY_MARK else users)

@@ -145,6 +145,7 @@ def memory_input(given: values.MemoryDraft) -> RememberInput:
         metadata=None if given.metadata is None else parse_metadata(given.metadata),
         sequence=given.sequence,  # the conversation or file that the memory is a part of
         position=given.position,  # its index there
+        scrub=given.scrub,
     )
 
 

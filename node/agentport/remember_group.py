@@ -13,6 +13,7 @@ import trio
 
 from mnemesh.client.wire import messages
 from node.agentport import views
+from node.agentport.envelopes import WriteTerms
 from node.agentport.message_table import memory_input
 from node.api.operation import Call
 from node.memory.operations.writes import RememberInput, remember_group
@@ -30,7 +31,7 @@ class RememberGroup:
         self._bytes = 0
         self.scope = trio.CancelScope()
         self.agent = call.connection_agent
-        self.seen = call.seen
+        self.terms = WriteTerms(call.seen, call.is_general)
         self._call = call
         self._started = False
         self._cancelled: set[int] = set()

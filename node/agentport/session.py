@@ -27,7 +27,7 @@ from mnemesh.client.wire.values import Users
 from node.access.authority import NO_CREDENTIAL, TRUSTED_LOCAL, Authority, Credential
 from node.access.refusals import TooManyConnections, TooManyWatches
 from node.agentport import no_wait, views
-from node.agentport.envelopes import unwrap
+from node.agentport.envelopes import NO_TERMS, WriteTerms, unwrap
 from node.agentport.invoke import invoke, operation_named
 from node.agentport.message_table import MESSAGES
 from node.agentport.remember_group import GroupedRemember, GroupReply, RememberGroup
@@ -42,7 +42,7 @@ from node.search.operations.recall import recall
 from node.search.query import now_ms
 from node.services import Services
 from storage.errors import MnemeshError, NotFound, ScopeErased
-from storage.model import AgentId, AgentProfile, Hlc, id_text
+from storage.model import AgentId, AgentProfile, id_text
 from storage.users import GENERAL
 
 log = logging.getLogger(__name__)
@@ -220,7 +220,10 @@ class AgentSession:
             return successor
 
     def _call(
-        self, operation: Operation[Any, Any], agent: AgentOrError | None, seen: Hlc | None = None
+        self,
+        operation: Operation[Any, Any],
+        agent: AgentOrError | None,
+        terms: WriteTerms = NO_TERMS,
     ) -> Call:
         chosen = agent.users if isinstance(agent, AgentProfile) else GENERAL
         return Call(
@@ -230,7 +233,8 @@ class AgentSession:
             operation,
             agent,
             chosen=chosen,
-            seen=seen,
+            seen=terms.seen,
+            is_general=terms.is_general,
         )
 
     def _for_users(
@@ -307,7 +311,7 @@ class AgentSession:
         own = await self._own_agent()
         group: RememberGroup | None = None
         for body in frames:
-            request, seen, agent_id, users = unwrap(body)
+            request, terms, agent_id, users = unwrap(body)
             if isinstance(request, messages.Control):
                 self._control(request)
                 continue
@@ -318,16 +322,16 @@ class AgentSession:
             if isinstance(agent, MnemeshError) and _needs_agent(request, users):
                 await self._send(encode(views.failed(request.id, agent)))
             elif _is_plain_remember(request) and agent == named:
-                # A group is one call, with one agent and one time. Only the drafts name its users,
+                # A group is one call, with one agent and terms. Only the drafts name its users,
                 # so a remember for which `_for_users` has changed the agent runs alone.
-                if group is not None and (group.agent, group.seen) != (agent, seen):
+                if group is not None and (group.agent, group.terms) != (agent, terms):
                     self._start_group(nursery, group)
                     group = None
-                group = await self._add_to_group(nursery, group, agent, request, len(body), seen)
+                group = await self._add_to_group(nursery, group, agent, request, len(body), terms)
             else:
                 self._start_group(nursery, group)
                 group = None
-                work = await self._admit(nursery, agent, request, len(body), seen)
+                work = await self._admit(nursery, agent, request, len(body), terms)
                 if work is None:
                     continue
                 if len(frames) == 1 and _only_reads(request):
@@ -342,7 +346,7 @@ class AgentSession:
         agent: AgentOrError,
         request: messages.NumberedRequest,
         size: int,
-        seen: Hlc | None,
+        terms: WriteTerms,
     ) -> Work | None:
         """The work of a request, once it has a slot; None if it is refused."""
         self._check_unused(request.id)
@@ -361,7 +365,7 @@ class AgentSession:
             self._free_slots.acquire_nowait()
         except trio.WouldBlock:
             await self._free_slots.acquire()
-        return partial(self._run_request, nursery, agent, request, size, seen, scope)
+        return partial(self._run_request, nursery, agent, request, size, terms, scope)
 
     def _has_all_watches(self, agent_id: AgentId) -> bool:
         watches = sum(window.agent_id == agent_id for window in self._windows.values())
@@ -374,7 +378,7 @@ class AgentSession:
         agent: AgentOrError,
         request: messages.Remember,
         size: int,
-        seen: Hlc | None,
+        terms: WriteTerms,
     ) -> RememberGroup:
         """Add a remember to `group`, or to a new one; returns that group.
 
@@ -388,7 +392,7 @@ class AgentSession:
             group = None
             await self._free_slots.acquire()
         if group is None:
-            group = RememberGroup(self._call(remember, agent, seen))
+            group = RememberGroup(self._call(remember, agent, terms))
         self._running[request.id] = group.add(request, size)
         return group
 
@@ -417,7 +421,7 @@ class AgentSession:
         agent: AgentOrError,
         request: messages.NumberedRequest,
         size: int,
-        seen: Hlc | None,
+        terms: WriteTerms,
         scope: trio.CancelScope,
     ) -> None:
         """Authorize and run one request, and send its reply."""
@@ -426,9 +430,9 @@ class AgentSession:
             if not _only_reads(request):
                 await trio.lowlevel.checkpoint()  # lets a hang-up cancel the write
             if isinstance(request, messages.Invoke):
-                reply = await self._invoke(nursery, agent, request, size, seen)
+                reply = await self._invoke(nursery, agent, request, size, terms)
             else:
-                reply = await self._reply(agent, request, size, seen)
+                reply = await self._reply(agent, request, size, terms)
         del self._running[request.id]
         if reply is not None:
             await self._send(self._encode_reply(request.id, reply))
@@ -485,11 +489,11 @@ class AgentSession:
             await self._send(encode(reply))
 
     async def _reply(
-        self, agent: AgentOrError, request: messages.NumberedRequest, size: int, seen: Hlc | None
+        self, agent: AgentOrError, request: messages.NumberedRequest, size: int, terms: WriteTerms
     ) -> messages.Reply:
         try:
             row = MESSAGES[type(request)]
-            call = self._call(row.operation, agent, seen)
+            call = self._call(row.operation, agent, terms)
             call.admit(size=size)
             with trio.move_on_after(self._settings.request_s):
                 result = await call.run(row.read(self._services, request))
@@ -506,11 +510,11 @@ class AgentSession:
         agent: AgentOrError,
         request: messages.Invoke,
         size: int,
-        seen: Hlc | None,
+        terms: WriteTerms,
     ) -> messages.Reply:
         """As over HTTP there is no deadline, since an export or a sweep may take minutes."""
         try:
-            call = self._call(operation_named(request.operation), agent, seen)
+            call = self._call(operation_named(request.operation), agent, terms)
             call.admit(size=size)
             return await invoke(call, request, partial(send_detached, nursery, self._send))
         except Exception as error:  # noqa: BLE001 - sent, and logged when unexpected

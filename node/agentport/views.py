@@ -195,7 +195,12 @@ def remembered(
     assert isinstance(result, RememberResult)  # the input is one memory, not a conversation
     # `merged` names the fields that the call changed in a stored duplicate.
     return messages.Remembered(
-        request.id, memory(services, result.memory), result.deduped, result.merged, operations
+        request.id,
+        memory(services, result.memory),
+        result.deduped,
+        result.merged,
+        operations,
+        result.scrubbed,
     )
 
 
@@ -208,7 +213,7 @@ def conversation(
     assert isinstance(result, Conversation)  # the input has messages
     ids = tuple(turn.id for turn in result.turns)
     return messages.MessagesRemembered(
-        request.id, result.sequence, result.next_position, ids, result.deduped
+        request.id, result.sequence, result.next_position, ids, result.deduped, result.scrubbed
     )
 
 
@@ -219,7 +224,7 @@ def outcomes(
     return messages.BatchRemembered(
         request.id,
         tuple(
-            values.Outcome(each.memory.id, each.deduped, merged=each.merged)
+            values.Outcome(each.memory.id, each.deduped, merged=each.merged, scrubbed=each.scrubbed)
             if isinstance(each, RememberResult)
             else values.Outcome(fault=fault(each))
             for each in results

@@ -25,6 +25,7 @@ log = logging.getLogger(__name__)
 
 MAX_BYTES: Final = 64 * 1024
 """Maximum bytes read from a file."""
+USER_FILE: Final = "USER.md"
 _COMMENT: Final = re.compile("<!--.*?(?:-->|$)", re.DOTALL)
 _HEADING: Final = re.compile(r"^#.*$", re.MULTILINE)
 
@@ -44,7 +45,7 @@ TEMPLATES: Final[Mapping[str, str]] = MappingProxyType(
             "# Identity\n\n<!-- Who the agent is, one fact per line. For example:\n- name: Ada\n- "
             "role: research assistant\n-->\n"
         ),
-        "USER.md": """\
+        USER_FILE: """\
 # User
 
 <!-- Who the agent works for: name, language, time zone, preferences. -->

@@ -424,8 +424,10 @@ UserName: TypeAlias = Annotated[
     AfterValidator(_read_user),
 ]
 User: TypeAlias = UserName | None
-"""The type of `user_id`: the end user that a call acts for. `Call.run` applies it, and the next
-two, so a handler need not read them."""
+"""The type of `user_id`: the end user that a call acts for. `Call.run` applies it, and also
+`include_general` and `all_users`, so a handler need not read them."""
+General: TypeAlias = Flag
+"""The type of `general`: whether a write has no user on purpose. Pass it to `Call.writer`."""
 IncludeGeneral: TypeAlias = Flag
 """The type of `include_general`: whether a call for a user also sees memories without a user."""
 AllUsers: TypeAlias = Flag

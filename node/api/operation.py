@@ -41,7 +41,7 @@ from node.access.authority import (
     authorize,
 )
 from node.access.refusals import AccessDenied
-from node.access.tokens import Permission
+from node.access.tokens import ROLES, Permission
 from node.agents.node_names import find_node
 from node.api.inputs import Input
 from node.api.route import Reply, Route
@@ -155,6 +155,11 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
         return Permission.RECALL in (self.need if isinstance(self.need, tuple) else (self.need,))
 
     @property
+    def serves_user(self) -> bool:
+        """Whether an agent calls it for its user, as opposed to an officer who asks about one."""
+        return self.need in _OF_AGENTS
+
+    @property
     def runs_on_reader(self) -> bool:
         """False for what a reader must never run itself, however the request has got there."""
         return self.need in _ON_READER or self.about_process or self.admits_recall
@@ -257,15 +262,16 @@ def _input_type(handler: FunctionType) -> type[Input]:
 
 
 _ON_READER: Final = (OPEN, AUTHENTICATED, Permission.RECALL, Permission.DIAGNOSTICS)
+_OF_AGENTS: Final = ROLES["agent"]
 _WITHOUT_DATABASE: Final = (OPEN, Permission.DIAGNOSTICS)
 
 
 class Call(msgspec.Struct, frozen=True):
     """One call of an operation: its caller and the services of the node.
 
-    Handlers look agents and projects up with `agent`, `viewer` and `project` only, which check
-    that the caller may access them. The profile that they return carries the call's end user, and
-    every read and write of memories goes through a profile, so handlers need not check users.
+    Handlers look agents and projects up with `agent`, `writer`, `viewer` and `project` only, which
+    check that the caller may access them. The profile that they return carries the call's end user,
+    and every read and write of memories goes through a profile, so handlers need not check users.
     """
 
     services: Services
@@ -280,6 +286,8 @@ class Call(msgspec.Struct, frozen=True):
     """Whose memories the caller asked for; see `users`."""
     seen: Hlc | None = None
     """The node's time that the caller saw before it first sent this call; see `late_writes`."""
+    is_general: bool = False
+    """Whether the transport says that the call has no user on purpose; see `writer`."""
 
     @property
     def users(self) -> UserView:
@@ -324,8 +332,11 @@ class Call(msgspec.Struct, frozen=True):
                 raise InvalidInput(f"{self.operation.name} cannot be called for a user")
             if self.chosen.all_users and not hasattr(given, "all_users"):
                 raise InvalidInput(f"{self.operation.name} cannot be called for all users")
+        user_id = getattr(given, "user_id", None)
+        if user_id is not None and getattr(given, "general", False):
+            raise InvalidInput("user_id and general cannot be combined")
         return self.for_user(
-            getattr(given, "user_id", None),
+            user_id,
             general=getattr(given, "include_general", True),
             all_users=getattr(given, "all_users", False),
         )
@@ -370,6 +381,7 @@ class Call(msgspec.Struct, frozen=True):
         if barrier is not None and self.operation.may_remove:
             return await self._handle_removal(barrier, given)
         result = await self.operation.handler(self._for_input(given), given)
+        await self.services.user_guard.save()
         if self.operation.need == Permission.RECALL:  # the lock may have been lost meanwhile
             self.check_lease()
         return result
@@ -381,6 +393,7 @@ class Call(msgspec.Struct, frozen=True):
         except (NotFound, Conflict, ScopeErased, Tombstoned):
             await barrier.wait()
             raise
+        await self.services.user_guard.save()
         try:
             await barrier.wait()
         except Unavailable as error:
@@ -408,6 +421,16 @@ class Call(msgspec.Struct, frozen=True):
         if self.services.agents.get(found.id) is None:
             raise self.services.agents.missing(found.name)
         return found
+
+    def writer(self, name: str | None, *, general: bool) -> AgentProfile:
+        """As `agent`, for a call that stores the caller's text; `general` is that of its input.
+
+        Raises UserRequired too.
+        """
+        agent = self.agent(name)
+        if not (general or self.is_general):
+            self.services.user_guard.check_write(agent)
+        return agent
 
     def viewer(self, name: str | None) -> AgentProfile:
         """As `agent`, for reads: also takes an unknown UUID, which sees only its own memories.
@@ -472,6 +495,9 @@ class Call(msgspec.Struct, frozen=True):
 
     def _with_users(self, agent: AgentProfile) -> AgentProfile:
         users = self.users
+        is_first = users.user_id is not None and not agent.serves_users
+        if is_first and self.operation.serves_user and self.services.agents.get(agent.id):
+            self.services.user_guard.note(agent.id)
         return agent if agent.users == users else replace(agent, users=users)
 
     def named_agent(self, name: str, field_name: str, reader: AgentProfile) -> AgentId:

@@ -75,11 +75,14 @@ def hooks() -> None:
 @click.option(
     "--everywhere", is_flag=True, help="Give each session the memories of all repositories."
 )
+@click.option(
+    "--general", is_flag=True, help="Pass --general to the MCP server; see `mnemesh mcp`."
+)
 @click.option("--no-mcp", is_flag=True, help="Do not set up the MCP server.")
 @click.option(
     "--reach",
     type=click.Choice(["local", "auto", "mesh"]),
-    help="Whether contexts also ask other nodes. Default: search.reach in agent.yaml.",
+    help="Whether contexts also ask other nodes, which then read the prompts. Default: local.",
 )
 @click.option(
     "--url",
@@ -95,6 +98,7 @@ def install(
     max_tokens: int,
     share: bool,
     everywhere: bool,
+    general: bool,
     no_mcp: bool,
     reach: str | None,
     url: str | None,
@@ -117,6 +121,8 @@ def install(
     """
     if url is not None and path is not None:
         raise Failure("--url and --path cannot be combined")
+    if general and "user_id" in user_fields():
+        raise Failure("--general and --user cannot be combined")
     url = None if url is None else base_urls(url)
     hooked = HookSettings(settings or default_settings(harness))
     servers = ServerSettings.beside(harness, hooked.file)
@@ -137,7 +143,7 @@ def install(
         click.echo(f"kept the MCP server that is already in {servers.file}")
     else:
         place = {"path": folder} if url is None else {"url": url}
-        servers.set([*program(), "mcp", *_options(place | whose)])
+        servers.set([*program(), "mcp", *_options(place | whose | {"general": general})])
         servers.save()
         click.echo(f"added the MCP server to {servers.file}")
     if harness == "codex":

@@ -80,6 +80,8 @@ class NodeLink:
         *,
         folder: Path | None = None,
         everywhere: bool = False,
+        any_user: bool = False,
+        general: bool = False,
     ) -> None:
         self._folder = folder
         self._is_limited = not everywhere and folder not in (None, Path("/"), Path.home().resolve())
@@ -87,6 +89,10 @@ class NodeLink:
         self._selected = path, url, token
         given = {"agent": agent, "user": user_id}
         bound = {name: value for name, value in given.items() if value is not None}
+        if any_user:
+            bound["any_user"] = "true"
+        if general:
+            bound["general"] = "true"
         self._endpoint = f"/mcp?{urlencode(bound, quote_via=quote)}" if bound else "/mcp"
         self._node: Node | None = None
 
@@ -148,7 +154,17 @@ class NodeLink:
     "user_id",
     callback=read_user_id,
     metavar="ID",
-    help="Act for this end user only; the model cannot choose another.",
+    help="Act for this end user.",
+)
+@click.option(
+    "--any-user",
+    is_flag=True,
+    help="Let the model name the user of each call, and so read every user's memories.",
+)
+@click.option(
+    "--general",
+    is_flag=True,
+    help="Let the model store memories without a user, although the agent serves users.",
 )
 @click.option("--read-only", is_flag=True, help="Offer only read-only tools.")
 @click.option(
@@ -172,6 +188,8 @@ class NodeLink:
 def mcp(
     agent: str | None,
     user_id: str | None,
+    any_user: bool,
+    general: bool,
     read_only: bool,
     everywhere: bool,
     start: bool,
@@ -188,7 +206,8 @@ def mcp(
     repository in which the client runs, besides those that apply everywhere.
 
     Clients that support HTTP can connect directly to /mcp on the node with a token, adding
-    ?agent=NAME to choose the agent, and &user=ID to bind the end user.
+    ?agent=NAME to choose the agent, and &user=ID, &any_user=true or &general=true in place of the
+    options with these names.
 
     \b
     Examples:
@@ -198,6 +217,8 @@ def mcp(
     """
     if start and url:
         raise Failure("--start and --url cannot be combined")
+    if (user_id is not None) + any_user + general > 1:
+        raise Failure("--user, --any-user and --general cannot be combined")
     if host is None:
         if sys.stdin.isatty():
             raise Failure(
@@ -211,10 +232,19 @@ def mcp(
             path = str(find_workspace(path).root)
             on_demand = OnDemandNode(Path(path))
         link = NodeLink(
-            path, url, token, agent, on_demand, user_id, folder=Path.cwd(), everywhere=everywhere
+            path,
+            url,
+            token,
+            agent,
+            on_demand,
+            user_id,
+            folder=Path.cwd(),
+            everywhere=everywhere,
+            any_user=any_user,
+            general=general,
         )
         try:
-            serve(link.ask, read_only=read_only)
+            serve(link.ask, read_only=read_only, any_user=any_user)
         finally:
             if on_demand is not None:
                 on_demand.release()
@@ -222,6 +252,8 @@ def mcp(
     destination, render = HOSTS[host]
     options = ["--agent", agent] if agent else []
     options += [] if user_id is None else [f"--user={user_id}"]
+    options += ["--any-user"] if any_user else []
+    options += ["--general"] if general else []
     options += ["--read-only"] if read_only else []
     options += ["--everywhere"] if everywhere else []
     options += ["--start"] if start else []

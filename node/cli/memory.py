@@ -27,7 +27,7 @@ from node.cli.terminal import (
     table,
 )
 from node.cli.times import utc_time
-from node.cli.user_options import all_users_option, no_general_option, user_option
+from node.cli.user_options import all_users_option, general_option, no_general_option, user_option
 from node.text_files import TextError, decode
 
 MAX_STDIN: Final = 2 << 20  # bytes
@@ -75,6 +75,7 @@ _VERSION: Final = re.compile("[0-9a-f]{16}")
 )
 @click.option("--pinned", is_flag=True, help="Put it in every context; see `mnemesh context`.")
 @metadata_option
+@general_option
 @json_option
 @with_node
 def remember(
@@ -128,7 +129,9 @@ def remember(
         print_json(row)
         return
     click.echo(safe(f"{'known already' if row['deduped'] else 'remembered'}  {row['id']}"))
-    if row["content"] != text:
+    if row.get("scrubbed"):
+        click.echo("credentials or private text were removed from this turn", err=True)
+    elif row["content"] != text:
         click.echo("the original text was kept; use `mnemesh modify` to change it", err=True)
 
 
@@ -316,6 +319,7 @@ def _version(context: click.Context, option: click.Parameter, text: str | None) 
     metavar="VERSION",
     help="Only if the memory is still at this version, as shown by `mnemesh get`.",
 )
+@general_option
 @json_option
 @with_node
 def modify(

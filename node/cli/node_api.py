@@ -541,7 +541,9 @@ def _trust(urls: Iterable[str], certificate: str | None) -> ssl.SSLContext:
 
 def _sent_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
     """The fields that are set; a request that acts as an agent also names the command's user."""
-    chosen = user_fields() if "agent_id" in fields else {}
+    chosen = dict(user_fields()) if "agent_id" in fields else {}
+    if "general" not in fields:
+        chosen.pop("general", None)
     return {name: value for name, value in {**fields, **chosen}.items() if value is not None}
 
 

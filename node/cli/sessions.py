@@ -10,12 +10,13 @@ from uuid import uuid4
 import click
 
 from mnemesh.types import HitFilters
-from node.cli.calls import AGENT, Answer, argument, calls, calls_long, option
+from node.cli.calls import AGENT, Answer, argument, calls, flag, calls_long, option
 from node.cli.command_group import CommandGroup, Failure, agent_option, cursor_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import AS_OF, given_filters, hit_filter_options
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, memory_count, one_line, print_json, print_pairs, safe, table
+from node.cli.user_options import GENERAL_HELP, general_option
 from node.sessions.outcome_text import outcome_text
 
 
@@ -136,11 +137,16 @@ def start(answer: Answer) -> None:
 @click.argument("file", type=click.File("rb"), default="-")
 @click.option("--only-new", is_flag=True, help="Store every message, without looking for history.")
 @click.option("--private", is_flag=True, help="Hide the turns from other agents and nodes.")
-@click.option("--scrub", is_flag=True, help="Remove credentials and <private> text, as hooks do.")
+@click.option(
+    "--scrub/--no-scrub",
+    default=True,
+    help="With --no-scrub, credentials and <private> text are stored too.",
+)
 @click.option(
     "--ttl", type=click.IntRange(min=1), metavar="SECONDS", help="Expire after this many seconds."
 )
 @agent_option
+@general_option
 @json_option
 @with_node
 def append(
@@ -176,7 +182,7 @@ def append(
         idempotency_key=uuid4().hex if only_new else None,  # so that a retry stores nothing twice
         agent_id=agent,
         visibility="private" if private else None,
-        scrub=scrub or None,
+        scrub=scrub,
         ttl_seconds=ttl,
     )
     if as_json:
@@ -190,6 +196,7 @@ def append(
     Api.end_session,
     session=argument("key"),
     summary=option("--summary", help="The summary. Default: quotations from the turns."),
+    general=flag("--general", help=GENERAL_HELP),
     agent_id=AGENT,
 )
 def end(answer: Answer) -> None:
@@ -200,6 +207,8 @@ def end(answer: Answer) -> None:
       mnemesh session end chat-7 --summary "Ann returned order 1182"
     """
     _describe(answer)
+    if answer.get("scrubbed"):
+        click.echo("credentials or private text were removed from the summary", err=True)
 
 
 @session.command("list")

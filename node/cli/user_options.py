@@ -1,7 +1,7 @@
 """`--user` and the other options that choose whose memories a command sees.
 
 Commands do not receive them. `Node` adds them to every request that has the field `agent_id`, so
-none of a command's requests can forget the user.
+none of a command's requests can forget the user. `general` goes only to those that have that field.
 """
 
 from __future__ import annotations
@@ -29,6 +29,8 @@ def _keep(context: click.Context, option: click.Parameter, value: Any) -> None:
     fields = context.meta.setdefault(_FIELDS, {})
     if option.name == "user_id" and value is not None:
         fields["user_id"] = read_user_id(context, option, value)
+    elif option.name == "general" and value:
+        fields["general"] = True
     elif option.name == "all_users" and value:
         fields["all_users"] = True
     elif option.name == "no_general" and value:
@@ -43,6 +45,10 @@ user_option: Final = _option(
     metavar="ID",
     help="Act for this end user. Default: none, so only general memories are seen.",
 )
+GENERAL_HELP: Final = (
+    "Store this for no user on purpose, which an agent that serves users asks for."
+)
+general_option: Final = _option("--general", is_flag=True, help=GENERAL_HELP)
 all_users_option: Final = _option(
     "--all-users",
     is_flag=True,

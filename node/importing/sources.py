@@ -37,6 +37,7 @@ EMPTY: Final = "has no text"
 MAX_NOTES: Final = 1_000
 MAX_PREVIOUS: Final = 8
 """The most `previous_source_ids` that the node takes."""
+PERSONAL: Final = "not shared: the messages of a person's own chats; see --share"
 REPEATED_ID: Final = "kept as metadata: a source_id that an earlier record with another text has"
 _CONVERSIONS: Final = {
     **dict.fromkeys((".doc", ".odt", ".rtf", ".pages"), ".docx"),
@@ -205,6 +206,8 @@ class _Reading:
                 if self._would_overwrite(found):
                     file.note(REPEATED_ID, found.at)
                     found = _without_own_id(found)
+                if found.is_personal:
+                    found = _as_personal(found, file)
                 for part in _parts(found, title, options.model_tokens):
                     body = _body(part, title, self.extras)
                     body |= sources.fields(part, body)
@@ -234,6 +237,14 @@ class _Reading:
             return False
         identity = hash(tuple(fields.get(name) for name in ("source_id", "source_type", "user_id")))
         return self.findings.identities.setdefault(identity, text) != text
+
+
+def _as_personal(piece: Piece, file: SourceFile) -> Piece:
+    """A part of a person's own chats. A visibility that the file states comes first."""
+    if not (file.share or "visibility" in piece.fields):
+        file.note(PERSONAL, piece.at)
+    defaults = {"visibility": "global" if file.share else "private", "scrub": True}
+    return replace(piece, fields=defaults | dict(piece.fields))
 
 
 def _without_own_id(piece: Piece) -> Piece:

@@ -32,6 +32,8 @@ UNKNOWN_AUDIENCE: Final = (
 """Follows INSTRUCTIONS if the node cannot say more; see `audience.py`."""
 CLEARS: Final = "clears"
 """Schema keyword of an argument whose empty list or object is a value: it removes what is there."""
+UNOFFERED: Final = "unoffered"
+"""Schema keyword of an argument that the node accepts, but does not list."""
 _UNLISTED: Final = ("additionalProperties", CLEARS)
 """Keywords that the node applies but does not list, since Gemini's SDK refuses them."""
 
@@ -47,10 +49,12 @@ class ToolDescription(msgspec.Struct, frozen=True):
     destroys: bool = False
     idempotent: bool = True
 
-    @property
-    def schema(self) -> dict[str, Any]:
+    def schema(self, *, any_user: bool = False) -> dict[str, Any]:
         """The JSON schema of its arguments, as listed to clients."""
-        return _listed(self.full_schema)
+        listed = _listed(self.full_schema)
+        if not any_user:
+            del listed["properties"]["user_id"]
+        return listed
 
     @property
     def full_schema(self) -> dict[str, Any]:
@@ -65,7 +69,10 @@ def _listed(schema: Mapping[str, Any]) -> dict[str, Any]:
     if "items" in found:
         found["items"] = _listed(found["items"])
     if "properties" in found:
-        found["properties"] = {name: _listed(each) for name, each in found["properties"].items()}
+        offered = {
+            name: each for name, each in found["properties"].items() if UNOFFERED not in each
+        }
+        found["properties"] = {name: _listed(each) for name, each in offered.items()}
     return found
 
 
@@ -220,17 +227,14 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "save_conversation",
-        "Store chat messages verbatim; skips known ones unless only_new.",
+        "Store chat messages without their secrets; skips known ones unless only_new.",
         {
             "session": _text("The chat's name"),
             "messages": _list(_texts("role", "content"), 500),
             "only_new": {"type": "boolean"},
             "ttl_days": {"type": "integer"},
             "summary": _text("Ends the session"),
-            "scrub": {
-                "type": "boolean",
-                "description": "Remove secrets and <private> text",
-            },
+            "scrub": {"type": "boolean", UNOFFERED: True},  # a model cannot turn it off
         },
         ("session", "messages"),
         writes=True,

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from importlib import import_module
 from typing import Any, Final
 from urllib.parse import unquote
@@ -18,7 +19,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from node.access.authority import Authority
-from node.api.inputs import parse_query
+from node.api.inputs import Flag, Input, User, parse, parse_query
 from node.api.problems import count_refusal
 from node.api.results import encode
 from node.api.route import JSON, MAX_BODY
@@ -39,11 +40,19 @@ from node.mcp.sdk_version import sdk_fault
 from node.mcp.tool_call import ToolCall
 from node.mcp.tools import answer_call, read_call
 from node.services import Services
-from node.validation import printable_name
 from storage.errors import InvalidInput
-from storage.users import check_user_id
 
 PATH: Final = "/mcp"
+
+
+@dataclass(slots=True, kw_only=True)
+class _Bindings(Input):
+    """What the operator has set in the query string, as in `/mcp?agent=ann&user=u1`."""
+
+    agent: str | None = None
+    user: User = None
+    any_user: Flag = False
+    general: Flag = False
 
 
 class _Numbered(msgspec.Struct):
@@ -64,14 +73,23 @@ def mcp_endpoint(
         try:
             credential = identify(authority, request)
             in_flight.enter(request, credential)
-            agent, user_id = _bindings(request)
+            bound = _bindings(request)
             repository = unquote(request.headers.get(REPOSITORY_HEADER, "")) or None
             now = stated_now(request.headers.get(NOW_HEADER))
             # Wait until the budget for request bodies has room for this Content-Length.
             async with in_flight.room(credential, announced_size(request, MAX_BODY)):
                 raw = await read_body(request, JSON, MAX_BODY)
                 call = ToolCall(
-                    services, authority, credential, agent, len(raw), user_id, repository, now
+                    services,
+                    authority,
+                    credential,
+                    bound.agent or None,
+                    len(raw),
+                    bound.user,
+                    repository,
+                    now,
+                    any_user=bound.any_user,
+                    is_general=bound.general,
                 )
                 from_cli = all(request.headers.get(name) == each for name, each in HEADERS.items())
                 if from_cli and (given := read_call(raw)) is not None:
@@ -109,12 +127,9 @@ def _rpc_error(raw: bytes, text: str) -> Response:
     return Response(encode(body), 400 if request_id is None else 200, media_type=JSON)
 
 
-def _bindings(request: Request) -> tuple[str | None, str | None]:
-    """The agent and end user in the query string: `/mcp?agent=ann&user=u1`. Raises InvalidInput."""
-    given = parse_query(request.query_params.multi_items())
-    for name in given:
-        if name not in ("agent", "user"):
-            raise InvalidInput(f"unknown filter: {printable_name(name)}")
-    return given.get("agent") or None, check_user_id(
-        given["user"], "user"
-    ) if "user" in given else None
+def _bindings(request: Request) -> _Bindings:
+    """Raises InvalidInput."""
+    given = parse(_Bindings, parse_query(request.query_params.multi_items()), noun="filter")
+    if (given.user is not None) + given.any_user + given.general > 1:
+        raise InvalidInput("user, any_user and general cannot be combined")
+    return given

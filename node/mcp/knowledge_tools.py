@@ -64,6 +64,7 @@ async def show_knowledge(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 async def propose_fact(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     """Store a new value of a claim as a proposal for human review."""
+    is_scrubbed = await call.scrub(given, "value", "evidence")
     quote = given.pop("evidence", None)
     for name in ("entity", "aspect", "claim", "value"):
         if not isinstance(given.get(name), str) or not given[name].strip():
@@ -74,7 +75,8 @@ async def propose_fact(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
         wanted["evidence"] = [{"quote": quote}]
     made: Proposal = await call.run(change_ontology, wanted)
     fields = {"proposal": id_text(made.id), "status": made.status}
-    return ToolAnswer(fields, f"proposed: {fields['proposal']}; awaiting human review")
+    text = f"proposed: {fields['proposal']}; awaiting human review"
+    return ToolAnswer(fields, text).scrubbed_if(is_scrubbed)
 
 
 async def _entities(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:

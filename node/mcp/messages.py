@@ -67,16 +67,17 @@ class RpcError(Exception):
         self.data = data
 
 
-def tool_list(*, read_only: bool = False) -> Json:
-    """The result of `tools/list`."""
-    return {"tools": [_tool(each) for each in TOOLS if not (read_only and each.writes)]}
+def tool_list(*, read_only: bool = False, any_user: bool = False) -> Json:
+    """The result of `tools/list`. With `any_user`, each tool has the argument `user_id`."""
+    offered = [each for each in TOOLS if not (read_only and each.writes)]
+    return {"tools": [_tool(each, any_user=any_user) for each in offered]}
 
 
-def _tool(given: ToolDescription) -> Json:
+def _tool(given: ToolDescription, *, any_user: bool) -> Json:
     return {
         "name": given.name,
         "description": given.about,
-        "inputSchema": given.schema,
+        "inputSchema": given.schema(any_user=any_user),
         "annotations": {
             "readOnlyHint": not given.writes,
             "destructiveHint": given.destroys,

@@ -47,6 +47,12 @@ class NodeSource(msgspec.Struct, frozen=True):
     request_id: str
     user_agent: str
 
+    async def list_tools(self, context: Any, params: Any) -> types.ListToolsResult:
+        return types.ListToolsResult.model_validate(messages.tool_list(any_user=self.call.any_user))
+
+    def input_schema(self, name: str) -> dict[str, Any] | None:
+        return _TOOLS[name].schema(any_user=self.call.any_user) if name in _TOOLS else None
+
     async def call_tool(
         self, context: ServerRequestContext[Any], params: types.CallToolRequestParams
     ) -> types.CallToolResult:
@@ -106,10 +112,6 @@ class NodeSource(msgspec.Struct, frozen=True):
         )
 
 
-async def _list_tools(context: Any, params: Any) -> types.ListToolsResult:
-    return types.ListToolsResult.model_validate(messages.tool_list())
-
-
 async def _list_resources(context: Any, params: Any) -> types.ListResourcesResult:
     return types.ListResourcesResult.model_validate(messages.RESOURCES)
 
@@ -127,8 +129,8 @@ def _server(source: NodeSource) -> Server[Any]:
         messages.SERVER_NAME,
         version=VERSION,
         instructions=f"{INSTRUCTIONS} {audience(source.call)}",
-        get_tool_input_schema=lambda name: _TOOLS[name].schema if name in _TOOLS else None,
-        on_list_tools=_list_tools,
+        get_tool_input_schema=source.input_schema,
+        on_list_tools=source.list_tools,
         on_call_tool=source.call_tool,
         on_list_resources=_list_resources,
         on_list_resource_templates=_list_templates,

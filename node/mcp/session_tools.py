@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from mnemesh.scrub import scrub
 from node.api.results import as_json
 from node.contexts.operations.context import PromptContext, UserProfile, context, profile
 from node.mcp.arguments import read_arguments
 from node.mcp.catalog import FILTERS
 from node.mcp.local_times import local_date
 from node.mcp.tool_call import ToolAnswer, ToolCall, with_ttl_seconds
-from node.sessions.operations.sessions import AppendedTurns, append_turns, end_session
+from node.sessions.operations.sessions import AppendedTurns, SessionInfo, append_turns, end_session
 from node.sessions.outcome_text import outcome_text
 
 
@@ -42,10 +41,13 @@ async def show_profile(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 async def save_conversation(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     """Append turns, and with a summary end the session."""
     summary = given.pop("summary", None)
-    if given.get("scrub") is True and isinstance(summary, str):
-        summary = scrub(summary) or None
+    given.pop("scrub", None)
     done: AppendedTurns = await call.run(append_turns, call.in_repository(with_ttl_seconds(given)))
     if summary is not None:
-        await call.run(end_session, {"session": done.session, "summary": summary})
+        ended: SessionInfo = await call.run(
+            end_session, {"session": done.session, "summary": summary}
+        )
+        if ended.scrubbed:
+            done.scrubbed = (done.scrubbed or 0) + 1
     result = as_json(done)
     return ToolAnswer(result, outcome_text(result))

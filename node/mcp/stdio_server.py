@@ -104,10 +104,10 @@ class _ResourceParams(msgspec.Struct):
 class Server:
     """Answers the requests of one host. Any thread may call `respond`."""
 
-    def __init__(self, ask: Ask, *, read_only: bool) -> None:
+    def __init__(self, ask: Ask, *, read_only: bool, any_user: bool = False) -> None:
         self._ask = ask
         self._read_only = read_only
-        self._tools = messages.tool_list(read_only=read_only)
+        self._tools = messages.tool_list(read_only=read_only, any_user=any_user)
         self._host: str | None = None
         self._calls = threading.Semaphore(MAX_CALLS)
         self._audience = UNKNOWN_AUDIENCE
@@ -220,10 +220,10 @@ def _failure(code: str, text: str) -> Json:
     return messages.tool_result({"error": text, "code": code}, f"{code}: {text}", failed=True)
 
 
-def serve(ask: Ask, *, read_only: bool) -> None:
+def serve(ask: Ask, *, read_only: bool, any_user: bool = False) -> None:
     """Serve one host until it closes standard input; calls that still run are then abandoned."""
     logging.disable()  # the log lines of libraries can contain memory text
-    server = Server(ask, read_only=read_only)
+    server = Server(ask, read_only=read_only, any_user=any_user)
     awaited = set[int | str | None]()
     writing = threading.Lock()
 

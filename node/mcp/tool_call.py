@@ -30,6 +30,13 @@ class ToolAnswer(msgspec.Struct, frozen=True):
     text: str
     failed: bool = False
 
+    def scrubbed_if(self, is_scrubbed: bool) -> ToolAnswer:
+        """The answer, which tells the model if something was removed from what it wrote."""
+        if not is_scrubbed:
+            return self
+        text = f"{self.text}\ncredentials or private text were removed"
+        return ToolAnswer({**self.fields, "scrubbed": True}, text)
+
 
 class ToolCall(msgspec.Struct, frozen=True):
     """One tool call: the caller's credential, and the agent named in the URL, if any."""
@@ -41,11 +48,15 @@ class ToolCall(msgspec.Struct, frozen=True):
     size: int
     """Bytes of the request."""
     user_id: str | None = None
-    """The end user named in the URL, or else by the model."""
+    """The end user named in the URL, or with `any_user` by the model."""
     repository: str | None = None
     """The code repository in which the caller works."""
     now: datetime | None = None
     """The caller's time, if it has stated one."""
+    any_user: bool = False
+    """Whether the operator lets the model name the user."""
+    is_general: bool = False
+    """Whether the operator has marked all that the model stores as general."""
 
     @property
     def zone(self) -> tzinfo | None:
@@ -58,13 +69,20 @@ class ToolCall(msgspec.Struct, frozen=True):
             return self
         if not isinstance(user_id, str):
             raise InvalidInput("user_id must be a string")
-        if self.user_id not in (None, check_user_id(user_id)):
+        bound = self.user_id or self.credential.user_id
+        if bound not in (None, check_user_id(user_id)):
             raise AccessDenied("this server is bound to one user; leave out user_id")
+        if bound is None and not self.any_user:
+            raise AccessDenied(
+                "a tool call cannot choose the user. The operator sets it with `mnemesh mcp --user "
+                "ID` or `/mcp?user=ID`, or leaves it to the model with `--any-user` or "
+                "`/mcp?any_user=true`"
+            )
         return msgspec.structs.replace(self, user_id=user_id)
 
     async def run(self, operation: Operation[Any, Any], given: Mapping[str, Any]) -> Any:
         """Run an operation with these input fields as the caller; returns its result."""
-        call = Call(self.services, self.authority, self.credential, operation)
+        call = self._call(operation)
         call.admit(size=self.size)
         if operation is not status:  # it describes the node, whoever the user is
             call = call.for_user(self.user_id)
@@ -83,8 +101,30 @@ class ToolCall(msgspec.Struct, frozen=True):
 
     def caller(self, operation: Operation[Any, Any]) -> AgentProfile:
         """The agent as which the call runs an operation. Raises as `Call.agent`."""
-        call = Call(self.services, self.authority, self.credential, operation)
-        return call.for_user(self.user_id).agent(self.agent)
+        return self._call(operation).for_user(self.user_id).agent(self.agent)
+
+    def _call(self, operation: Operation[Any, Any]) -> Call:
+        return Call(
+            self.services, self.authority, self.credential, operation, is_general=self.is_general
+        )
+
+    @property
+    def remedy_for_missing_user(self) -> str:
+        """In place of the text of UserRequired, whose advice a model cannot follow."""
+        if self.any_user:
+            return "this agent serves users, so nothing was stored; add user_id"
+        return (
+            "this agent serves users, and this connection has none, so nothing was stored. The "
+            "operator must set one with `mnemesh mcp --user ID` or `/mcp?user=ID`, or allow "
+            "memories without a user with `--general` or `/mcp?general=true`"
+        )
+
+    async def scrub(self, given: dict[str, Any], *names: str) -> bool:
+        """Scrub these arguments in place; returns whether something was removed."""
+        written = {name: given[name] for name in names if name in given}
+        scrubbed = await self.services.scrubbing.fields(written)
+        given |= scrubbed
+        return bool(scrubbed != written)
 
     def in_repository(self, given: Mapping[str, Any]) -> dict[str, Any]:
         """The input of a write, with the caller's repository in its metadata."""

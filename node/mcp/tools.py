@@ -15,6 +15,7 @@ import msgspec
 from node.access.tokens import Permission
 from node.admin.operations.status import NodeStatus, ready, status
 from node.agents.operations.agents import agent_identity
+from node.agents.user_guard import UserRequired
 from node.api import problems
 from node.api.inputs import int_if_integral
 from node.api.results import as_json
@@ -87,10 +88,12 @@ async def _or_error(
         return await work()
     except Exception as error:  # noqa: BLE001 - becomes the answer, logged when unexpected
         problems.count_refusal(call.services, error)
-        return _failure(problems.problem(error, request_id).body)
+        return _failure(call, problems.problem(error, request_id).body)
 
 
-def _failure(body: Mapping[str, Any]) -> ToolAnswer:
+def _failure(call: ToolCall, body: Mapping[str, Any]) -> ToolAnswer:
+    if body["code"] == UserRequired.code:
+        body = {**body, "error": call.remedy_for_missing_user}
     return ToolAnswer(body, f"{body['code']}: {body['error']}", failed=True)
 
 
@@ -166,7 +169,7 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     results = [
         await _stored(call, draft, each)
         if isinstance(each, RememberResult)
-        else _failure(problems.body_of(each))
+        else _failure(call, problems.body_of(each))
         for draft, each in zip(drafts, outcomes, strict=True)
     ]
     lines = [f"{number}. {each.text}" for number, each in enumerate(results, 1)]
@@ -174,9 +177,11 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 
 async def _update(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
+    is_scrubbed = await call.scrub(given, "content")
     memory = shown_fields(as_json(memory_info(call.services, await call.run(writes.modify, given))))
     (memory,) = fitting([memory], PAGE_TOKENS)
-    return ToolAnswer(memory, f"changed\n{in_detail(memory, memory['agent'], call.zone)}")
+    text = f"changed\n{in_detail(memory, memory['agent'], call.zone)}"
+    return ToolAnswer(memory, text).scrubbed_if(is_scrubbed)
 
 
 async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
@@ -199,7 +204,7 @@ def _draft(call: ToolCall, given: Mapping[str, Any]) -> dict[str, Any]:
         raise not_allowed("private", "true or false", private)
     if private:
         draft["visibility"] = "private"
-    return with_ttl_seconds(draft)
+    return with_ttl_seconds(draft) | {"scrub": True}
 
 
 async def _stored(call: ToolCall, draft: Mapping[str, Any], result: RememberResult) -> ToolAnswer:
@@ -212,7 +217,7 @@ async def _stored(call: ToolCall, draft: Mapping[str, Any], result: RememberResu
     fields = {name: found[name] for name in names if name in found}
     replaced, lines = await confirmation(call, draft)
     heading = f"{'known already' if result.deduped else 'stored'}: {fields['id']}"
-    return ToolAnswer(fields | replaced, "\n".join([heading, *lines]))
+    return ToolAnswer(fields | replaced, "\n".join([heading, *lines])).scrubbed_if(result.scrubbed)
 
 
 # --- read -----------------------------------------------------------------------------------------

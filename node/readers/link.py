@@ -24,7 +24,7 @@ from anyio.streams.tls import TLSAttribute, TLSStream
 
 from node.access.authority import Authority
 from storage.errors import Unavailable, ungrouped
-from storage.model import MemoryId
+from storage.model import AgentId, MemoryId
 from storage.rows.local.followers import History
 
 T = TypeVar("T")
@@ -102,6 +102,12 @@ class Accesses(msgspec.Struct, frozen=True, tag=True):
     """How often a reader has returned each memory; the reply is `true`."""
 
     counts: dict[MemoryId, int]
+
+
+class ServingUsers(msgspec.Struct, frozen=True, tag=True):
+    """The agents that a reader has served for their first user; the reply is `true`."""
+
+    agent_ids: list[AgentId]
 
 
 def seal(authority: Authority, record: Published) -> bytes:

@@ -15,7 +15,7 @@ from gossip.drivers.links.tls import open_context
 from node.agentport.session import AgentSession
 from node.asgi.application import Application
 from node.readers import link
-from node.readers.link import Accesses, Greeting, HttpPart, HttpRequest
+from node.readers.link import Accesses, Greeting, HttpPart, HttpRequest, ServingUsers
 from node.search.query import now_ms
 from node.services import Services
 
@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 GREETING_S: Final = 5.0
 MAX_GREETING_BYTES: Final = 256
 MAX_MESSAGE_BYTES: Final = 64 << 20
-_requests: Final = msgspec.msgpack.Decoder(HttpRequest | Accesses)
+_requests: Final = msgspec.msgpack.Decoder(HttpRequest | Accesses | ServingUsers)
 
 
 class LinkServer:
@@ -77,10 +77,18 @@ class LinkServer:
                 request = _requests.decode(await _receive_frame(stream, MAX_MESSAGE_BYTES))
                 nursery.start_soon(self._answer, stream, request)
 
-    async def _answer(self, stream: trio.abc.Stream, request: HttpRequest | Accesses) -> None:
+    async def _answer(
+        self, stream: trio.abc.Stream, request: HttpRequest | Accesses | ServingUsers
+    ) -> None:
         if isinstance(request, HttpRequest):
             last = await self._services.asyncio_thread.call(self._respond, stream, request)
             await stream.send_all(link.frame(last))
+            return
+        if isinstance(request, ServingUsers):
+            for agent_id in request.agent_ids:
+                self._services.user_guard.note(agent_id)
+            await self._services.user_guard.save()
+            await stream.send_all(link.frame(True))
             return
         search = self._services.search
         search.residency.graph.touch(list(request.counts), now_ms(search))  # counts one each

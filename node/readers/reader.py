@@ -7,7 +7,7 @@ import logging
 import os
 import socket
 from collections import Counter
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from typing import Final, NamedTuple
@@ -43,6 +43,7 @@ from storage.errors import MnemeshError, StartRefused, Unavailable
 from storage.identity.clock import HybridClock, wall_ms
 from storage.identity.keyring import KeyStore
 from storage.local_node import LocalNode
+from storage.model import AgentId
 from storage.postgres import migrate
 from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.connector import Target
@@ -175,6 +176,7 @@ async def serve_reader(
     services = follower.services
     repeat = partial(every, health=services.local.health)
     accesses = _AccessCounts(follower)
+    services.user_guard.store = partial(_report_users, follower)
     application = partial(ReaderApplication, follower, is_beside=parent is not None)
     session = partial(ReaderSession, follower)
     settings = services.reloader.current.agent_port.settings()
@@ -237,6 +239,19 @@ async def _restart_when_outdated(services: Services) -> None:
             if mesh_id != node.mesh_id or stored not in (None, model):
                 break
     raise StartAgain("the node has joined a mesh, or changed its embedding model")
+
+
+async def _report_users(follower: Follower, agent_ids: Collection[AgentId]) -> None:
+    """Tell the active node, which checks all writes, that agents serve users."""
+    with trio.move_on_after(ACCESSES_S), suppress(*link.CONNECTION_ERRORS):
+        connection = await follower.active.connect()
+        try:
+            await connection.stream.send(link.frame(link.ServingUsers([*agent_ids])))
+            await connection.receive_frame()
+            return
+        finally:
+            await connection.close()
+    raise link.NoActiveNode
 
 
 class _AccessCounts:

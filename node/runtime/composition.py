@@ -30,6 +30,7 @@ from node.agents.interests import AgentInterests
 from node.agents.projects import ProjectDirectory
 from node.agents.registry import AgentRegistry
 from node.agents.tickets import Tickets
+from node.agents.user_guard import UserGuard
 from node.config.load import Config
 from node.config.reload import Reloader
 from node.config.reloads import Reloads
@@ -185,6 +186,7 @@ def compose(
         recall_log=parts.recall_log,
         sessions=parts.sessions,
         spool=parts.spool,
+        user_guard=parts.user_guard,
         embedders=(parts.embedder, parts.query_embedder),
         subjects=parts.subjects,
         store_waiting=parts.store_waiting,
@@ -457,8 +459,14 @@ class _Parts:
         return Sessions(self.writing)
 
     @cached_property
+    def user_guard(self) -> UserGuard:
+        return UserGuard(self.db)
+
+    @cached_property
     def spool(self) -> Spool:
-        return Spool(self.workspace.spool, self.writing, self.sessions, self._own_agent)
+        return Spool(
+            self.workspace.spool, self.writing, self.sessions, self.user_guard, self._own_agent
+        )
 
     def _own_agent(self) -> str:
         return self.reloader.current.agent.name

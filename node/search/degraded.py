@@ -11,6 +11,8 @@ CATCHING_UP: Final = "copies: catching up"
 """Some hits are copies, and this node may not have received all deletions of its peers."""
 NOT_IN_STEP: Final = "copies: not in step"
 """Other members may hold shared memories that this node has yet to fetch."""
+NOT_ASKED: Final = "mesh: not asked"
+"""The query stayed on this node, which may lack some of what other members share."""
 WENT_BACK: Final = "node: went back"
 """Nothing was searched, since any memory may have been deleted; see `node/admin/went_back.py`."""
 CONFLICTS_UNCHECKED: Final = "conflicts: not checked"
@@ -25,6 +27,10 @@ _SENTENCES: Final = {
         "their authors may have deleted"
     ),
     NOT_IN_STEP: "incomplete: this node is not in step with the others, and may lack memories",
+    NOT_ASKED: (
+        "incomplete: this node may lack shared memories, and did not ask the others; use the reach "
+        "mesh to ask them"
+    ),
     WENT_BACK: (
         "this node was put back to an old state, and serves no memories; `mnemesh status` says "
         "what to do"

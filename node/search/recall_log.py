@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from datetime import timedelta
 from typing import Final
 
+from mnemesh.scrub import scrub
 from node.agents.directory import AgentDirectory
 from node.search.recall import RecallResult
 from storage.content import normal_label
@@ -59,7 +60,7 @@ class RecallLog:
                 agent_id=agent.id,
                 project_id=agent.project_id,
                 user_id=agent.user_id,
-                query=normal_label(query, "query")[:MAX_QUERY_CHARS],
+                query=normal_label(scrub(query), "query")[:MAX_QUERY_CHARS],
                 memory_ids=[hit.memory.id for hit in found.hits],
                 scores=[hit.score for hit in found.hits],
                 duration_ms=seconds * 1000,

@@ -18,6 +18,7 @@ from node.sessions.conversation import Fate, Message
 from node.sessions.history import Continuation
 from node.sessions.stored_history import Comparison
 from node.sessions.transcript_matching import CODING_ASSISTANTS, SLACK_MS
+from node.sessions.wordings import Wordings
 from storage.errors import InvalidInput
 from storage.identity import clock
 from storage.model import EPOCH, LAST_POSITION, to_ms
@@ -44,6 +45,7 @@ async def place(
     key: SessionKey,
     draft: Draft,
     given: Sequence[Message],
+    wordings: Wordings,
     harness: str | None,
     *,
     imported: bool,
@@ -62,14 +64,15 @@ async def place(
         until = EPOCH + timedelta(milliseconds=max(times) + slack_ms + 1)
         for turn in await sessions.given_turns(tx, key, context.now(), since, until):
             fate: Fate = "forgotten" if turn.is_removed else "known"
-            earlier[turn.digest].append((to_ms(turn.said_at), fate))
+            earlier[wordings.as_given(turn.digest)].append((to_ms(turn.said_at), fate))
     if has_forgotten:
-        digests = {marks.turn(key.key, each.text): each.text for each in given}
+        digests = {marks.turn(key.key, each): each for each in wordings.all_digests(given)}
         for mark, _, forgotten_said_at, _ in await removal_marks.forgotten_turns(
             tx, session_mark, key.project_id, range(LAST_POSITION), list(digests)
         ):
             if forgotten_said_at is not None:
-                earlier[digests.get(mark)].append((to_ms(forgotten_said_at), "forgotten"))
+                digest = wordings.as_given(digests.get(mark))
+                earlier[digest].append((to_ms(forgotten_said_at), "forgotten"))
 
     erased_ms = None if erased_stamp is None or imported else clock.millis(erased_stamp)
     fates: list[Fate] = []

@@ -21,6 +21,7 @@ from node.memory.writing.writer import KeyReused
 from node.sessions.conversation import Fate, Message
 from node.sessions.history import Continuation
 from node.sessions.stored_history import Comparison
+from node.sessions.wordings import Wordings
 from storage.identity import clock
 from storage.model import id_text
 from storage.postgres.pool import Tx
@@ -45,6 +46,7 @@ async def place(
     key: SessionKey,
     draft: Draft,
     given: Sequence[Message],
+    wordings: Wordings,
     keys: Sequence[str],
     *,
     imported: bool,
@@ -55,7 +57,7 @@ async def place(
     """
     marks = late_writes.marks_of(context, key.agent_id, key.user_id)
     key_marks = [marks.idempotency_key(each) for each in keys]
-    text_marks = [marks.turn(key.key, each.text) for each in given]
+    text_marks = [marks.turn(key.key, each) for each in wordings.all_digests(given)]
     found = await sessions.earlier_attempt(
         tx, key, marks.session(key.key), keys, key_marks, text_marks, context.now()
     )
@@ -66,7 +68,7 @@ async def place(
                 fates[index] = "erased"
     for index, mark in enumerate(key_marks):
         if turn := found.turns.get(keys[index]):
-            if turn.digest != given[index].text:
+            if wordings.as_given(turn.digest) != given[index].text:
                 error = f"idempotency_key belongs to another message, the memory {id_text(turn.id)}"
                 raise KeyReused(error, turn.id)
             fates[index] = "forgotten" if turn.is_deleted else "known"

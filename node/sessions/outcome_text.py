@@ -9,6 +9,7 @@ _NOTES: Final = {
     "forgotten": "of them forgotten",
     "erased": "left out because of an erasure",
     "skipped": "skipped as instructions or without text",
+    "scrubbed": "with credentials or private text removed",
     "shortened": "shortened",
     "superseded": "earlier turns superseded",
 }

@@ -23,6 +23,7 @@ from erasure.user_holdings import SpooledUser
 from mnemesh.assistants import progress
 from mnemesh.hook import pieces
 from node.agents.directory import AgentDirectory
+from node.agents.user_guard import UserGuard
 from node.memory.context import WriteContext
 from node.memory.forget import forget_matching
 from node.memory.writing.drafts import Draft
@@ -88,11 +89,17 @@ class Spool:
     """The spool folder of one node."""
 
     def __init__(
-        self, folder: Path, context: WriteContext, store: Sessions, own_agent: Callable[[], str]
+        self,
+        folder: Path,
+        context: WriteContext,
+        store: Sessions,
+        user_guard: UserGuard,
+        own_agent: Callable[[], str],
     ) -> None:
         self._folder = folder
         self._context = context
         self._sessions = store
+        self._user_guard = user_guard
         self._own_agent = own_agent
         self._storing = trio.Lock()
         self._waiting: dict[str, tuple[str, MnemeshError]] = {}
@@ -191,6 +198,9 @@ class Spool:
 
     async def _apply(self, event: Event, at: datetime) -> None:
         agent = owner(self._context.agents, event, self._own_agent())
+        if agent.user_id is not None:
+            self._user_guard.note(agent.id)
+            await self._user_guard.save()
         key = session_key(agent, event.session)
         store = self._sessions
         if event.kind == "end":

@@ -25,6 +25,7 @@ from node.sessions.endings import Endings, Guess
 from node.sessions.history import Continuation, sends_only_new
 from node.sessions.stored_history import Comparison, compare, message_of
 from node.sessions.turn_commits import TurnCommits
+from node.sessions.wordings import AS_GIVEN, Wordings
 from storage.content import normal_label
 from storage.conversations import LONGEST_SILENCE
 from storage.errors import InvalidInput, NotFound, ScopeErased
@@ -169,6 +170,7 @@ class Sessions:
         draft: Draft,
         turns: Sequence[Turn],
         *,
+        wordings: Wordings = AS_GIVEN,
         only_new: bool = False,
         by_time: bool = False,
         position: int | None = None,
@@ -195,6 +197,7 @@ class Sessions:
             draft = replace(draft, captured_at=min(times, default=None))
         draft = replace(draft, sequence=key.key, abandons=True)
         given = [message_of(turn) for turn in turns]
+        wordings = wordings.beside(given)
         at = (turns[-1].created_at if turns else None) or context.now()
         activity = Activity(key, at, _harness_name(harness), 0)
         async with self.lock(key):
@@ -207,15 +210,29 @@ class Sessions:
                 if only_new:
                     keys = [turn.idempotency_key for turn in turns if turn.idempotency_key]
                     found = await context.db.read_committed(
-                        new_turns.place, context, key, draft, given, keys, imported=imported
+                        new_turns.place,
+                        context,
+                        key,
+                        draft,
+                        given,
+                        wordings,
+                        keys,
+                        imported=imported,
                     )
                 elif by_time:
                     found = await context.db.read(
-                        dated_turns.place, context, key, draft, given, harness, imported=imported
+                        dated_turns.place,
+                        context,
+                        key,
+                        draft,
+                        given,
+                        wordings,
+                        harness,
+                        imported=imported,
                     )
                 else:
                     found = await context.db.read(
-                        compare, context, key, draft, given, position, imported=imported
+                        compare, context, key, draft, given, wordings, position, imported=imported
                     )
                 done = await self._append_as_compared(activity, draft, turns, found)
                 if done is None:

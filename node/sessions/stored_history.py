@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from msgspec import structs
+
 from mnemesh.client.chat import DOCUMENT, TOOL
 from node.memory.context import WriteContext
 from node.memory.writing import late_writes
@@ -12,6 +14,7 @@ from node.memory.writing.drafts import Draft, field_digest
 from node.memory.writing.remember import Turn
 from node.sessions.conversation import Conversation, Message, StoredTurn
 from node.sessions.history import Continuation, continuation, sends_only_new
+from node.sessions.wordings import Wordings
 from storage.content import check_text, normal_label
 from storage.identity import clock
 from storage.model import Hlc, to_ms
@@ -52,6 +55,7 @@ async def compare(
     key: SessionKey,
     draft: Draft,
     given: Sequence[Message],
+    wordings: Wordings,
     first: int | None,
     *,
     imported: bool,
@@ -68,23 +72,27 @@ async def compare(
     if imported:
         erased_stamp = None
     end = await sessions.next_position(tx, key)
+    texts = wordings.all_digests(given)
     if erased_stamp is None and not has_forgotten:
         is_after_end = end == 0 if first is None else first >= end
-        if is_after_end or (first is None and await _are_all_new(tx, context, key, given, end)):
+        if is_after_end or (first is None and await _are_all_new(tx, context, key, texts, end)):
             position = end if first is None else first
             habit = sends_only_new(given, resent=0, end=end)
             return Comparison(end, Continuation(["new"] * len(given), 0, position, habit))
 
     unread = _unread_positions(len(given), end, first)
     rows = await sessions.fingerprints(tx, key, unread, context.now())
+    if wordings.present:
+        rows = [_as_given(row, wordings) for row in rows]
     forgotten: list[Fingerprint] = []
     if has_forgotten:
-        digests = {marks.turn(key.key, each.text): each.text for each in given}
+        digests = {marks.turn(key.key, each): each for each in texts}
         turns = await removal_marks.forgotten_turns(
             tx, session_mark, key.project_id, unread, list(digests)
         )
         for mark, place, said_at, stamp in turns:
-            forgotten.append(Fingerprint(place, None, digests.get(mark), said_at, True, stamp))
+            digest = wordings.as_given(digests.get(mark))
+            forgotten.append(Fingerprint(place, None, digest, said_at, True, stamp))
     stored = _conversation([*rows, *forgotten], end, unread, erased_stamp)
     if session := await sessions.get(tx, key):
         stored.gets_only_new = session.gets_only_new
@@ -100,15 +108,21 @@ async def compare(
     return Comparison(end, found, has_removals)
 
 
+def _as_given(row: Fingerprint, wordings: Wordings) -> Fingerprint:
+    """The history lacks a message of which scrubbing has left nothing, as it may a removed turn."""
+    is_removed = row.is_removed or wordings.is_dropped(row.digest)
+    return structs.replace(row, digest=wordings.as_given(row.digest), is_removed=is_removed)
+
+
 async def _are_all_new(
-    tx: Tx, context: WriteContext, key: SessionKey, given: Sequence[Message], end: int
+    tx: Tx, context: WriteContext, key: SessionKey, texts: set[bytes], end: int
 ) -> bool:
     """A cheap test for a long session: neither of its ends has a gap or one of the messages."""
     if end <= 2 * EDGE_TURNS:
         return False
     edges = await sessions.fingerprints(tx, key, range(EDGE_TURNS, end - EDGE_TURNS), context.now())
     is_whole = sum(not each.is_removed for each in edges) == 2 * EDGE_TURNS
-    return is_whole and {each.text for each in given}.isdisjoint(each.digest for each in edges)
+    return is_whole and texts.isdisjoint(each.digest for each in edges)
 
 
 def _unread_positions(count: int, end: int, first: int | None) -> range:

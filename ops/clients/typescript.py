@@ -231,7 +231,9 @@ def _route(verb: str, path: str, operation: dict[str, Any]) -> dict[str, Any]:
         "path": path,
         "body": next(iter(operation.get("requestBody", {}).get("content", ())), None),
         "answer": _answers(operation)[0][0],
-        "context": [key for key in ("agent_id", "user_id", "include_general") if key in keys],
+        "context": [
+            key for key in ("agent_id", "user_id", "general", "include_general") if key in keys
+        ],
         "agentOrProject": keys.get("user_id", False) and "project" in keys,
         # A body of JSON Lines has no field for the user of the whole request.
         "forUsers": declared.knows_users and "lines" not in keys,

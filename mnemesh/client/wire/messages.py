@@ -403,6 +403,7 @@ class Remembered(Message, tag=2, frozen=True):
     deduped: bool  # an equal memory existed; its `seen_count` was increased
     merged: tuple[str, ...] = ()  # fields of the existing memory that the draft changed
     operations: tuple[GraphOperation, ...] = ()  # one for each of the facts, in their order
+    scrubbed: bool = False  # the node has removed credentials or private text
 
 
 class BatchRemembered(Message, tag=3, frozen=True):
@@ -505,6 +506,7 @@ class MessagesRemembered(Message, tag=15, frozen=True):
     next_position: int  # position of its next turn
     memories: tuple[bytes, ...]  # ids of the turns with a text, in order
     deduped: bool  # all existed already
+    scrubbed: int = 0  # messages from which the node has removed credentials or private text
 
 
 class ItemsDone(Message, tag=16, frozen=True):

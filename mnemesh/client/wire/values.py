@@ -68,6 +68,7 @@ class MemoryDraft(Part, frozen=True):
     position: Position | None = None  # index in the sequence, from 0
     replaces: Annotated[tuple[Label, ...], Meta(max_length=500)] = ()  # ids as UUID text
     user_id: Label | None = None  # the end user that it belongs to
+    scrub: bool | None = None  # remove credentials and private text; None: only from turns
 
 
 class GraphOperation(ReadableRepr, Part, frozen=True):
@@ -283,6 +284,7 @@ class Users(Part, frozen=True):
     user_id: Label | None = None  # it acts for this end user
     include_general: bool = True  # it also sees memories without a user
     all_users: bool = False  # needs the permission `all_users`
+    is_general: bool = False  # it is a write that has no user on purpose
 
 
 class AskedNode(Part, frozen=True):
@@ -424,9 +426,10 @@ class Outcome(ReadableRepr, Part, frozen=True):
     deduped: bool = False  # an equal memory existed
     fault: DraftFault | None = None
     merged: tuple[str, ...] = ()  # fields of the equal memory that the draft changed
+    scrubbed: bool = False  # the node has removed credentials or private text
 
     _SHOWN = ("id",)
-    _SHOWN_UNLESS_EMPTY = ("deduped", "merged", "fault")
+    _SHOWN_UNLESS_EMPTY = ("deduped", "merged", "scrubbed", "fault")
 
     @property
     def id(self) -> str | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Any, ClassVar, Final, Literal
 
 import msgspec
@@ -18,7 +18,7 @@ from node.access.authority import AUTHENTICATED
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.agents.directory import MAX_NAME
-from node.agents.identity_files import identity_folder, read_identity
+from node.agents.identity_files import USER_FILE, identity_folder, read_identity
 from node.agents.registry import MAX_DESCRIPTION
 from node.api.inputs import (
     Flag,
@@ -125,6 +125,7 @@ class AdoptInput(Input):
     description: Annotated[str, described(maxLength=MAX_DESCRIPTION)] = ""
     read_policy: Literal["isolated", "shared", "group"] = "isolated"
     policy_group: Name | None = None
+    serves_users: bool = False
     project: Annotated[str, Field(max_length=MAX_NAME)] | None = None
     home: NodeName | None = None
     after: Version | None = None  # hybrid logical clock time at which the old home let it go
@@ -132,7 +133,10 @@ class AdoptInput(Input):
 
 
 class AgentInfo(Result):
-    """An agent of this node; `policy_group` is the group of the read policy `group`."""
+    """An agent of this node; `policy_group` is the group of the read policy `group`.
+
+    An agent that `serves_users` refuses a write that has neither a user nor the mark `general`.
+    """
 
     id: str
     name: str
@@ -140,6 +144,7 @@ class AgentInfo(Result):
     read_policy: str
     policy_group: str | None
     project: str | None
+    serves_users: bool
     project_id: Omittable[str | None] = UNSET  # nodes before 0.7 do not send it
 
 
@@ -189,6 +194,7 @@ def agent_info(call: Call, agent: AgentProfile) -> AgentInfo:
         read_policy=agent.read_policy.value,
         policy_group=agent.policy_group,
         project=project_label(call.services, agent.project_id),
+        serves_users=call.services.user_guard.serves_users(agent),
         project_id=None if agent.project_id is None else id_text(agent.project_id),
     )
 
@@ -296,6 +302,7 @@ async def move_agent(call: Call, given: MoveInput) -> Reply[JsonObject]:
         raise Conflict("the node's own agent cannot move")
     context = call.services.writing
     project = call.services.access.current.projects.get(agent.project_id or b"")
+    agent = replace(agent, serves_users=call.services.user_guard.serves_users(agent))
     leaving = await hand_over(context, agent, call.member(given.to, project))
     parts: list[AsyncIterator[Sequence[msgspec.Struct]]] = [leaving_memories(context, agent.id)]
     version = member_version(call.services.mesh, leaving.home)
@@ -315,6 +322,7 @@ async def move_lines(
         "description": profile.description,
         "read_policy": profile.read_policy.value,
         "policy_group": profile.policy_group,
+        "serves_users": profile.serves_users or None,
         "project": id_text(profile.project_id or b""),
         "home": agent.home.hex(),
         "after": version_text(agent.hlc),
@@ -362,6 +370,7 @@ async def adopt_agent(call: Call, given: AdoptInput) -> AgentAdopted:
         read_policy=ReadPolicy(given.read_policy),
         policy_group=given.policy_group,
         project_id=project_id,
+        serves_users=given.serves_users,
     )
     adopted = await moving.adopt_agent(services.writing, profile, key, given.after or 0)
     return AgentAdopted(agent_info(call, adopted))
@@ -390,4 +399,6 @@ async def agent_identity(call: Call, given: IdentityInput) -> IdentityFiles:
     is_own = own is not None and own.id == agent.id
     folder = identity_folder(call.services.workspace, agent, is_own=is_own)
     files = {} if folder is None else await trio.to_thread.run_sync(read_identity, folder)
+    if agent.user_id is not None:  # that file is about another person
+        return IdentityFiles({name: text for name, text in files.items() if name != USER_FILE})
     return IdentityFiles(dict(files))

@@ -13,7 +13,8 @@ class ImportArguments:
     """The values of the command's options, apart from those that select the node."""
 
     agent: str | None
-    user_id: str | None
+    user_id: str | None = None
+    general: bool = False
     project: str | None
     adopter: str | None  # --as
     from_user: str | None
@@ -35,6 +36,8 @@ class ImportArguments:
         """Raises UsageError for options that do not go together."""
         if self.agent and self.adopter:
             raise click.UsageError("--agent and --as cannot be combined")
+        if self.general and self.user_id is not None:
+            raise click.UsageError("--general and --user cannot be combined")
         if self.from_user is not None and self.user_id is None:
             raise click.UsageError("--from-user requires --user")
         if self.yes and not self.sync:
@@ -56,6 +59,8 @@ class ImportArguments:
             fields["adopt"] = True  # The exported memories of other agents become its own.
         if self.user_id is not None:
             fields["to_user"] = self.user_id
+        if self.general:
+            fields["general"] = True
         if self.from_user is not None:
             fields["from_user"] = self.from_user
         if self.restore:
@@ -90,4 +95,6 @@ class ImportArguments:
             key.append(True)
         if self.restore:
             key.append("restore")
+        if self.general:
+            key.append("general")
         return key

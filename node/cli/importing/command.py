@@ -31,7 +31,7 @@ from node.cli.importing.source_paths import SourcePaths
 from node.cli.importing.sync import Sync, delete
 from node.cli.node_api import Api, Node, given_url, open_node, unless_refused
 from node.cli.terminal import print_json
-from node.cli.user_options import user_fields
+from node.cli.user_options import general_option, user_fields
 from node.importing.parsers.formats import FORMATS
 from node.importing.parsers.times import ORDER_NAMES
 from node.importing.sources import ReadOptions
@@ -60,6 +60,7 @@ def _checked_encoding(
     type=click.Path(allow_dash=True, path_type=Path),
 )
 @agent_option
+@general_option
 @click.option("--project", metavar="NAME", help="Fail unless the agent is in this project.")
 @click.option(
     "--as",
@@ -103,7 +104,7 @@ def _checked_encoding(
 @click.option(
     "--share",
     is_flag=True,
-    help="Let other agents and nodes read transcripts of Claude Code and Codex, too.",
+    help="Let other agents and nodes read a person's own chats too, such as those of ChatGPT.",
 )
 @click.option(
     "--sync", is_flag=True, help="Also delete the memories of removed files and sections."
@@ -153,7 +154,7 @@ def import_files(
       mnemesh import old-notes/ --encoding windows-1252
       curl -s https://example.org/guide | mnemesh import - --format html
     """
-    given = ImportArguments(user_id=user_fields().get("user_id"), **options)
+    given = ImportArguments(**user_fields(), **options)
     given.check()
     source_paths = SourcePaths(sources, sync=given.sync)
 
@@ -226,7 +227,7 @@ def _projects(node: Node) -> frozenset[str]:
 def _model_tokens(node: Node) -> int | None:
     """How much of a text the node's model reads; None if all of it, or if the node does not say."""
     # The answer to any check has the limit, so this checks an import without lines.
-    body = json.dumps({"lines": [], **user_fields()})
+    body = json.dumps({"lines": [], "user_id": user_fields().get("user_id")})
     answer = unless_refused(lambda: node.post_with_retry("/api/memory/import/check", body))
     return answer.get("model_tokens") if answer else None
 

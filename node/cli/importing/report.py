@@ -20,6 +20,7 @@ from node.importing.sources import Findings
 MAX_IMPORTANT_NOTES: Final = 3 * SHOWN
 """More of these are listed than of the routine notes, since the user may have to act on them."""
 _HIDDEN: Final = "not shared: it resembles a memory that was made private or archived"
+_SCRUBBED: Final = "removed: credentials or private text"
 _WITHHELD: Final = "left out: it resembles a restricted or forgotten memory; see --restore"
 
 
@@ -32,7 +33,7 @@ class _Note(NamedTuple):
 def json_report(summary: Summary, findings: Findings, *, dry_run: bool) -> dict[str, Any]:
     """What `--json` prints, apart from the counts of a sync."""
     report = asdict(summary)
-    del report["hidden"], report["withheld"]  # They are among the notes.
+    del report["hidden"], report["withheld"], report["scrubbed"]  # They are among the notes.
     if not summary.past_ttl:
         del report["past_ttl"]
     report["notes"] = [
@@ -104,9 +105,10 @@ def _notes(summary: Summary, findings: Findings) -> list[_Note]:
     """What the node decided, and then what reading has shown, with the routine notes last."""
     hidden = [_Note(place, _HIDDEN, times) for place, times in summary.hidden.items()]
     withheld = [_Note(place, _WITHHELD, times) for place, times in summary.withheld.items()]
+    scrubbed = [_Note(place, _SCRUBBED, times) for place, times in summary.scrubbed.items()]
     found = [_Note(place, text, times) for text, (place, times) in findings.notes.items()]
     found.sort(key=lambda note: is_routine(note.text))
-    return hidden + withheld + found
+    return hidden + withheld + scrubbed + found
 
 
 def _print_notes(heading: str, notes: Sequence[_Note], *, limit: int) -> None:

@@ -65,6 +65,7 @@ class Summary:
     failed: int = 0  # items that cannot be stored
     hidden: dict[str, int] = field(default_factory=dict)  # by place: stored as private or archived
     withheld: dict[str, int] = field(default_factory=dict)  # by place: forgotten or restricted
+    scrubbed: dict[str, int] = field(default_factory=dict)  # by place: with secrets removed
     past_ttl: dict[str, int] = field(default_factory=dict)  # by the rule that will delete them
     resumed: int = 0  # items that an interrupted run had sent before
     skipped: int = 0  # files without memories
@@ -97,6 +98,8 @@ class Summary:
             self.past_ttl[rule] = self.past_ttl.get(rule, 0) + 1
         if "visibility" in result.get("merged", ()):
             _count_place(self.hidden, item.place)
+        if result.get("scrubbed"):
+            _count_place(self.scrubbed, item.place)
         if result.get("code") == WITHHELD:
             _count_place(self.withheld, item.place)
         elif "error" in result:

@@ -16,6 +16,7 @@ from node.cli.command_group import agent_option, combined, json_option
 from node.cli.command_help import Command
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import print_json, print_pairs
+from node.cli.user_options import general_option
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +168,7 @@ _OPTIONS: Final[Mapping[str, tuple[str, str]]] = {
 change_options: Final = combined(
     click.option("--dry-run", is_flag=True, help="Validate the change without storing it."),
     click.option("--propose", is_flag=True, help="Save the change as a proposal to review later."),
+    general_option,
 )
 
 

@@ -18,6 +18,7 @@ from node.cli.knowledge.changes import print_change
 from node.cli.knowledge.entities import VALUE_HEADS, value_line
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, one_line, print_json, table
+from node.cli.user_options import user_fields
 
 group_option: Final = click.option(
     "--group", default="general", help="The claim's group [general]."
@@ -76,6 +77,7 @@ def undo(
         operation="restore_claim_version",
         payload={"attribute": former[0]},
         agent_id=agent,
+        general="user_id" not in user_fields(),  # it stores no new text
     )
     # Every change is recorded as a proposal, also one that is applied at once.
     print_json(answer) if as_json else print_change(answer["proposal"])

@@ -41,7 +41,8 @@ from node.contexts.tokens import tokenizer
 from node.embed.embedder import bundled_token_weights
 from node.memory.operations.results import OutdatedFact
 from node.process.roles import Role
-from node.search.degraded import CATCHING_UP, COLD_NOT_SEARCHED, NOT_IN_STEP, WENT_BACK
+from node.search.degraded import CATCHING_UP, COLD_NOT_SEARCHED, NOT_ASKED, NOT_IN_STEP, WENT_BACK
+from node.search.mesh.default_reach import may_miss_shared
 from node.search.operations.recall import (
     HitFilters,
     RecallInput,
@@ -281,6 +282,8 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         degraded.append(CATCHING_UP)
     if search.may_miss_copies(search.agents.viewer(agent)):
         degraded.append(NOT_IN_STEP)
+    if not recall_input.query and may_miss_shared(search, agent):
+        degraded.append(NOT_ASKED)
     mesh = UNSET if found.mesh is None else mesh_summary(found, found.mesh, explain=False)
     return PromptContext(
         packing.text(),

@@ -62,7 +62,12 @@ def turn(message: Mapping[str, Any], at: str, file: SourceFile) -> Piece | Fault
 
 
 def turns(
-    messages: Iterable[Any], file: SourceFile, conversation: str | None = None, title: object = None
+    messages: Iterable[Any],
+    file: SourceFile,
+    conversation: str | None = None,
+    title: object = None,
+    *,
+    is_personal: bool = False,
 ) -> Iterator[ReadResult]:
     """A piece for each message with text; `conversation` is an id that holds across files."""
     about = {"title": title} if title and isinstance(title, str) else {}
@@ -85,7 +90,12 @@ def turns(
         found = turn(about | known, at, file)
         key = first_of(message, _ID)
         if isinstance(found, Piece):
-            found = replace(found, conversation=conversation, key=None if key is None else str(key))
+            found = replace(
+                found,
+                conversation=conversation,
+                key=None if key is None else str(key),
+                is_personal=is_personal or found.is_personal,
+            )
         yield found
     file.note_missing_side(sides)
     if names := sorted(unread - {*_ID, "type"}):

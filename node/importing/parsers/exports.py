@@ -10,7 +10,7 @@ from typing import IO, Any, Final
 
 from node.importing.parsers import mcp_memory, message_list, meta, slack, telegram
 from node.importing.parsers.assistants import chatgpt, claude, gemini, grok, open_webui
-from node.importing.parsers.piece import Fault, ReadResult, Skipped, SourceFile
+from node.importing.parsers.piece import Fault, Piece, ReadResult, Skipped, SourceFile
 from node.text_files import MIB, TextError, check_depth, parse_json, too_large
 
 MAX_BYTES: Final = 64 * MIB
@@ -55,6 +55,8 @@ def read_value(value: Any, file: SourceFile) -> Iterator[ReadResult]:
         at = f"[{number}]" if len(conversations) > 1 else ""
         try:
             for found in parser.read(conversation, file):
+                if isinstance(found, Piece) and parser.is_personal:
+                    found = replace(found, is_personal=True)
                 yield found if isinstance(found, Skipped) else replace(found, at=f"{at}{found.at}")
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             yield Fault(at, f"is damaged: {type(error).__name__} {error}")

@@ -8,7 +8,7 @@ from typing import Any, Final
 from node.importing.parsers.content import text_of
 from node.importing.parsers.conversation import list_if_any, turns
 from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
-from node.importing.parsers.record import is_record, read_record, text_in
+from node.importing.parsers.record import SPEAKER, is_record, read_record, text_in
 
 _NOTICES: Final = (
     *("GuildMemberJoin", "ChannelPinnedMessage", "ChannelNameChange", "ChannelIconChange"),
@@ -42,7 +42,14 @@ def read(conversation: dict[str, Any], file: SourceFile) -> Iterator[ReadResult]
     if isinstance(channel, dict) and isinstance(channel.get("name"), str):
         title = channel["name"]
     seen = ({} if _is_notice(each) else _with_embeds(each) for each in conversation["messages"])
-    yield from turns(seen, file, title=title)
+    # Discord names the kind of a channel. In a chat with an assistant, the person may have a name.
+    is_direct = isinstance(channel, dict) and str(channel.get("type")).startswith("Direct")
+    has_assistant = any(map(_is_of_assistant, conversation["messages"]))
+    yield from turns(seen, file, title=title, is_personal=is_direct or has_assistant)
+
+
+def _is_of_assistant(message: Any) -> bool:
+    return isinstance(message, dict) and any(message.get(name) == "assistant" for name in SPEAKER)
 
 
 def _with_embeds(message: Any) -> Any:

@@ -42,4 +42,4 @@ def _repaired(text: Any) -> Any:
         return text
 
 
-READER: Final = ExportParser(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read, is_personal=True)

@@ -55,6 +55,7 @@ class Piece:
     is_section: bool = False  # of a document, so it may be divided further
     is_boilerplate: bool = False  # it is only front matter such as a title, tags, ids and dates
     is_message: bool = False  # its type defaults to `turn`
+    is_personal: bool = False  # of a person's own chats, so private and scrubbed by default
     other_times: tuple[str | None, ...] = ()  # times that an earlier import may have given it
     whole: str | None = None  # stored instead of `text`, which still identifies it
     caption: tuple[str, ...] = ()  # the sheet and title of a row; unlike titles, not its id
@@ -158,3 +159,5 @@ class ExportParser:
     """The conversations in a JSON value; empty if it is in another format."""
     read: Callable[[Any, SourceFile], Iterator[ReadResult]]
     """The messages of a conversation; may raise AttributeError, KeyError, TypeError, ValueError."""
+    is_personal: bool = False
+    """Whether it exports a person's own chats, as opposed to those of a team."""

@@ -16,6 +16,8 @@ from node.text_files import MIB, parse_json
 
 _NOTICES: Final = ("channel_", "group_", "bot_add", "bot_remove", "pinned_item", "tombstone")
 """Subtype prefixes of system messages."""
+_DIRECT: Final = re.compile(r"D[A-Z0-9]{6,}|mpdm-.*")
+"""The folders of direct messages, between two people or several."""
 _MARKUP: Final = re.compile(r"<([@#!]?)([^<>|]+)(?:\|([^<>]*))?>")
 
 
@@ -40,7 +42,17 @@ def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
         fields = {"ts": each.get("ts"), "text": text, "who": known or None}
         is_from_program = each.get("subtype") or each.get("bot_id")
         messages.append(Extracted(fields, None if is_from_program else each))
-    yield from turns(messages, file, f"slack:{channel.name}", channel.name)
+    is_closed = channel.name in _private_channels(channel.parent / "groups.json")
+    is_personal = is_closed or _DIRECT.fullmatch(channel.name) is not None
+    yield from turns(messages, file, f"slack:{channel.name}", channel.name, is_personal=is_personal)
+
+
+@lru_cache(maxsize=4)
+def _private_channels(file: Path) -> frozenset[str]:
+    """The names in the export's list of private channels, which an export of public ones lacks."""
+    if not file.exists():
+        return frozenset()
+    return frozenset(each["name"] for each in parse_json(SourceFile(file).read(64 * MIB)))
 
 
 @lru_cache(maxsize=4)

@@ -54,4 +54,4 @@ def _text(message: dict[str, Any]) -> str:
     return "\n- ".join([str(poll.get("question")), *map(text_of, poll.get("answers") or ())])
 
 
-READER: Final = ExportParser(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read, is_personal=True)

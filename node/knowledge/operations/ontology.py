@@ -15,6 +15,7 @@ from node.access.tokens import Permission
 from node.api.inputs import (
     Flag,
     Fraction,
+    General,
     Id,
     Input,
     Name,
@@ -88,6 +89,7 @@ class GraphChange(ChangeItem):
 
     agent_id: Name | None = None
     user_id: User = None
+    general: General = False  # it has no user on purpose; needed once the agent serves users
 
 
 @dataclass(slots=True, kw_only=True)
@@ -112,6 +114,7 @@ class ChangeBatchInput(SourceInput):
     operations: Annotated[list[ChangeItem], described(minItems=1, maxItems=MAX_OPERATIONS)]
     agent_id: Name | None = None
     user_id: User = None
+    general: General = False  # it has no user on purpose; needed once the agent serves users
     dry_run: Flag = False
     propose: Flag = False
 
@@ -121,6 +124,7 @@ class ProposalBatch(GraphInput):
     """Up to 500 operations that wait for a decision."""
 
     proposals: Annotated[list[ChangeItem], described(minItems=1, maxItems=MAX_OPERATIONS)]
+    general: General = False  # it has no user on purpose; needed once the agent serves users
 
 
 @dataclass(slots=True, kw_only=True)
@@ -385,7 +389,8 @@ async def propose_change(call: Call, given: GraphChange) -> ProposalInfo:
 async def propose_changes(call: Call, given: ProposalBatch) -> ProposalList:
     """Store operations for a later decision."""
     requests = [_request(call, each) for each in given.proposals]
-    made = await propose_all(call.services.writing, call.agent(given.agent_id), requests)
+    agent = call.writer(given.agent_id, general=given.general)
+    made = await propose_all(call.services.writing, agent, requests)
     return ProposalList([*map(proposal_info, made)], len(made))
 
 
@@ -394,7 +399,7 @@ async def _make(
 ) -> Sequence[Outcome]:
     if given.dry_run and given.propose:
         raise InvalidInput("dry_run and propose cannot be combined")
-    agent = call.agent(given.agent_id)
+    agent = call.writer(given.agent_id, general=given.general)
     requests = [_request(call, each) for each in items]
     context = call.services.writing
     if given.propose:

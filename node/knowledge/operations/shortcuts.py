@@ -11,7 +11,7 @@ from msgspec import UNSET
 from pydantic import Field
 
 from node.access.tokens import Permission
-from node.api.inputs import Flag, Fraction, Id, Name, Names, Quotation, described
+from node.api.inputs import Flag, Fraction, General, Id, Name, Names, Quotation, described
 from node.api.operation import Call, operation
 from node.api.results import CamelResult, JsonObject, Omittable, Result, Time
 from node.api.route import Route
@@ -33,6 +33,7 @@ class AliasInput(EntityInput):
     """Another name of an entity."""
 
     alias: Selector
+    general: General = False  # it has no user on purpose; needed once the agent serves users
 
 
 @dataclass(slots=True, kw_only=True)
@@ -75,6 +76,7 @@ class AssertionInput(EntityInput):
     source_kind: Name | None = None
     source_id: Origin | None = None
     source_path: Origin | None = None
+    general: General = False  # it has no user on purpose; needed once the agent serves users
 
 
 @dataclass(slots=True, kw_only=True)
@@ -84,6 +86,7 @@ class NewerAssertion(AssertionPath):
     content: Annotated[str, Field(min_length=1)]
     predicate: PredicateName | None = None
     speaker: Name | None = None
+    general: General = False  # it has no user on purpose; needed once the agent serves users
 
 
 @dataclass(slots=True, kw_only=True)
@@ -169,7 +172,11 @@ def _change(operation: str, given: GraphInput, **payload: Any) -> ChangeInput:
         for name, value in payload.items()
         if value is not None
     }
-    return ChangeInput(operation=operation, payload=fields, agent_id=given.agent_id)
+    # The other shortcuts store no text, and so need no mark.
+    general = not isinstance(given, AliasInput | AssertionInput | NewerAssertion) or given.general
+    return ChangeInput(
+        operation=operation, payload=fields, agent_id=given.agent_id, general=general
+    )
 
 
 async def _apply(call: Call, change: ChangeInput, kind: type[S]) -> S:

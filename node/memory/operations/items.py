@@ -14,6 +14,7 @@ from node.api.inputs import (
     MAX_OFFSET,
     WHOLE,
     FilterObject,
+    General,
     Input,
     Lifetime,
     Name,
@@ -112,6 +113,7 @@ class PutItemsInput(Input):
     shared: bool = False
     agent_id: Name | None = None
     user_id: User = None
+    general: General = False  # it has no user on purpose; needed once the agent serves users
 
 
 @dataclass(slots=True, kw_only=True)
@@ -223,7 +225,7 @@ async def put_items(call: Call, given: PutItemsInput) -> int:
         raise not_allowed("visibility", "global or private", given.visibility.value)
     if given.shared and given.visibility is Visibility.PRIVATE:
         raise InvalidInput("shared items are global, so their visibility cannot be private")
-    agent = call.agent(given.agent_id)
+    agent = call.writer(given.agent_id, general=given.general)
     drafts = [
         NewItem(
             each.place,

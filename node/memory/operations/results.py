@@ -92,7 +92,10 @@ class ChangedMemory(MemoryInfo, kw_only=True):
 
 
 class NewMemory(RowFields):
-    """A memory that was just stored; `tags` are comma-separated."""
+    """A memory that was just stored; `tags` are comma-separated.
+
+    It is `scrubbed` if the node has removed credentials or private text from it.
+    """
 
     superseded_at: Time | None
     tags: str
@@ -100,6 +103,7 @@ class NewMemory(RowFields):
     deduped: bool = False
     status: Omittable[int] = UNSET  # in a batch
     operations: Omittable[list[FactOutcome]] = UNSET
+    scrubbed: Omittable[bool] = UNSET
 
 
 class DuplicateMemory(Result):
@@ -117,6 +121,7 @@ class DuplicateMemory(Result):
     merged: Omittable[list[str]] = UNSET
     status: Omittable[int] = UNSET  # in a batch
     operations: Omittable[list[FactOutcome]] = UNSET
+    scrubbed: Omittable[bool] = UNSET
 
 
 class FactOutcome(Result):
@@ -264,8 +269,10 @@ def tagged_memory(call: Call, given: Input, memory: Memory) -> Reply[MemoryInfo]
 def stored_memory(services: Services, result: RememberResult) -> NewMemory | DuplicateMemory:
     memory = result.memory
     tags = ",".join(memory.tags)
+    scrubbed = result.scrubbed or UNSET
     if not result.deduped:
-        return NewMemory(**stored_fields(memory_info(services, memory)) | {"tags": tags})
+        fields = stored_fields(memory_info(services, memory)) | {"tags": tags}
+        return NewMemory(**fields, scrubbed=scrubbed)
     return DuplicateMemory(
         id=id_text(memory.id),
         type=memory.type,
@@ -275,6 +282,7 @@ def stored_memory(services: Services, result: RememberResult) -> NewMemory | Dup
         content=memory.content,
         version=version_text(memory.hlc),
         merged=list(result.merged) or UNSET,
+        scrubbed=scrubbed,
     )
 
 

@@ -272,6 +272,7 @@ class ImportedLine(Result):
     deduped: bool
     merged: Omittable[list[str]] = UNSET
     past_ttl: Omittable[str] = UNSET  # the key of the retention rule that is about to delete it
+    scrubbed: Omittable[bool] = UNSET  # credentials or private text were removed from it
 
 
 class FailedLine(ErrorBody, kw_only=True):
@@ -299,6 +300,7 @@ class CheckedLine(Result):
     merged: Omittable[list[str]] = UNSET
     id: Omittable[str] = UNSET
     past_ttl: Omittable[str] = UNSET  # as in the result of an import
+    scrubbed: Omittable[bool] = UNSET
 
 
 class QuotaUsage(Result):
@@ -474,7 +476,8 @@ def _report(call: Call, outcomes: Mapping[int, Outcome]) -> ImportReport:
             stored = id_text(each.memory.id), version_text(each.memory.hlc), each.deduped
             merged = [*each.merged] or UNSET
             past_ttl = _past_ttl(call, policy, each.memory)
-            report.results.append(ImportedLine(number, 200, *stored, merged, past_ttl))
+            scrubbed = each.scrubbed or UNSET
+            report.results.append(ImportedLine(number, 200, *stored, merged, past_ttl, scrubbed))
         else:
             report.refused += is_refused(each)
             report.failed += not is_refused(each)
@@ -520,7 +523,9 @@ def _checked_line(call: Call, policy: Policy, outcome: Outcome) -> CheckedLine |
     if isinstance(outcome, RememberResult):
         memory_id = id_text(outcome.memory.id) if outcome.deduped else UNSET
         past_ttl = _past_ttl(call, policy, outcome.memory)
-        return CheckedLine(200, outcome.deduped, [*outcome.merged] or UNSET, memory_id, past_ttl)
+        merged = [*outcome.merged] or UNSET
+        scrubbed = outcome.scrubbed or UNSET
+        return CheckedLine(200, outcome.deduped, merged, memory_id, past_ttl, scrubbed)
     return failed_item(outcome)
 
 
@@ -549,7 +554,7 @@ async def _by_kind(
             sessions[key, line.transcript.harness][number] = draft, line.transcript.part
     for (key, harness), turns in sessions.items():
         call.authority.check(call.credential)  # raises when it was revoked meanwhile
-        drafts = [draft for draft, _ in turns.values()]
+        drafts = await call.services.scrubbing.drafts([draft for draft, _ in turns.values()])
         parts = [part for _, part in turns.values()]
         try:
             done = await store_turns(Transcript(key, harness, drafts, parts))
@@ -589,7 +594,7 @@ async def _in_batches(
         for number, line in batch.items():
             if isinstance(line, ImportLine) and line.from_user is not None:
                 batch[number] = await _beside_own_sessions(call, line)
-        done = await outcomes_of(list(batch.values()), partial(_draft, call), store)
+        done = await outcomes_of(call, list(batch.values()), partial(_draft, call), store)
         outcomes |= zip(batch, done, strict=True)
     return outcomes
 
@@ -668,7 +673,8 @@ def _draft(call: Call, line: ImportLine) -> Draft:
         _check_owner(call, line)
     project = line.to_project or project
     user_id = line.to_user or line.user_id
-    target = replace(line, agent_id=agent_id, project=project, user_id=user_id)
+    general = line.general or line.id is not None  # an export says whose each memory is
+    target = replace(line, agent_id=agent_id, project=project, user_id=user_id, general=general)
     draft = make_draft(call, target)
     if line.id is None:
         return replace(
@@ -677,7 +683,8 @@ def _draft(call: Call, line: ImportLine) -> Draft:
             file_tags=tuple(line.file_tags or ()),
             restores=line.restore,
         )
-    return replace(draft, idempotency_key=None, exported=_exported(line))
+    # An export is a copy of what was stored, and stays one.
+    return replace(draft, idempotency_key=None, exported=_exported(line), scrub=bool(line.scrub))
 
 
 def _check_owner(call: Call, line: ImportLine) -> None:

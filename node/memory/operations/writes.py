@@ -8,19 +8,21 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
-from typing import Annotated, Any, ClassVar, Final, TypeAlias, TypeVar
+from operator import ne
+from typing import Annotated, Any, ClassVar, Final, TypeAlias, TypeVar, cast
 
-from msgspec import UNSET
+from msgspec import UNSET, structs
 from pydantic import ConfigDict, Field, ValidationError, WrapValidator
 from pydantic.json_schema import SkipJsonSchema
 
 from mnemesh.client.chat import is_plain, plain_messages
-from mnemesh.scrub import without_context
+from mnemesh.scrub import REDACTED, without_context
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.inputs import (
     NON_BLANK,
     Flag,
+    General,
     Id,
     Importance,
     Input,
@@ -43,7 +45,7 @@ from node.api.inputs import (
 )
 from node.api.operation import Call, count_calls, operation
 from node.api.problems import ErrorBody, failed_item
-from node.api.results import Count, Result
+from node.api.results import Count, Omittable, Result
 from node.api.route import Reply, Route
 from node.knowledge.remember_facts import WithFacts, remember_facts
 from node.memory import modify as modifying
@@ -68,9 +70,11 @@ from node.memory.writing.remember import (
     remember_conversation,
     remember_each,
 )
+from node.memory.writing.scrubbing import Said, conversation_of
 from node.memory.writing.writer import RememberResult
 from node.search.operations.recall import OwnFilters, resolve_filters
 from node.validation import field_error, validation_message
+from storage.conversations import TURN
 from storage.errors import ContentTooLarge, InvalidInput, MnemeshError
 from storage.model import AgentProfile, Memory, ProjectId, default_visibility, id_text
 
@@ -90,6 +94,7 @@ class MemoryInput(Input):
     content: NonBlank
     agent_id: Name | None = None
     user_id: User = None
+    general: General = False  # it has no user on purpose; needed once the agent serves users
     project: Name | None = None
     type: TypeLabel = "fact"
     tags: Tags = ()
@@ -110,6 +115,8 @@ class MemoryInput(Input):
     created_at: Timestamp = None  # when it became true
     replaces: Replaced = ()  # memories of the agent that stop being true then
     vector: Vector | None = None
+    # Remove credentials and `<private>` text. By default, only messages and turns are scrubbed.
+    scrub: bool | None = None
 
 
 PER_MESSAGE_FIELDS: Final = (
@@ -249,11 +256,12 @@ BatchItem: TypeAlias = Annotated[T, WrapValidator(_item_or_error)] | SkipJsonSch
 
 @dataclass(slots=True, kw_only=True)
 class BatchInput(Input):
-    """Memories to store; `agent_id` and `project` are defaults, and `user_id` is that of all."""
+    """Memories to store; `user_id` is that of all, and the other fields are their defaults."""
 
     memories: Annotated[list[BatchItem[MemoryInput]], described(minItems=1, maxItems=MAX_BATCH)]
     agent_id: Name | None = None
     user_id: User = None
+    general: General = False  # it has no user on purpose; needed once the agent serves users
     project: Name | None = None
 
 
@@ -294,6 +302,7 @@ class ModifyInput(Input):
     filters: Annotated[OwnFilters, described(minProperties=1)] | None = None
     agent_id: Name | None = None
     user_id: User = None
+    general: General = False  # it has no user on purpose; needed once the agent serves users
     if_version: Version | None = None
     content: NonBlank | None = None
     type: TypeLabel | None = None
@@ -314,15 +323,20 @@ class StoredChunks(Result):
     group_id: str
     ids: list[str]
     deduped: bool
+    scrubbed: Omittable[bool] = UNSET
 
 
 class StoredMessages(Result):
-    """The memories of a conversation, and the position of its next message."""
+    """The memories of a conversation, and the position of its next message.
+
+    The node has removed credentials or private text from `scrubbed` of the messages.
+    """
 
     sequence: str
     next_position: int
     ids: list[str]
     deduped: bool
+    scrubbed: int
 
 
 class StoredBatch(Result):
@@ -355,10 +369,15 @@ def _remembered(
         return result
     if isinstance(done, Conversation):
         ids = [id_text(turn.id) for turn in done.turns]
-        return StoredMessages(done.sequence, done.next_position, ids, done.deduped)
+        return StoredMessages(done.sequence, done.next_position, ids, done.deduped, done.scrubbed)
     ids = [id_text(part.id) for part in done.parts]
     return StoredChunks(
-        chunked=True, chunk_count=len(ids), group_id=done.group_id, ids=ids, deduped=done.deduped
+        chunked=True,
+        chunk_count=len(ids),
+        group_id=done.group_id,
+        ids=ids,
+        deduped=done.deduped,
+        scrubbed=done.scrubbed or UNSET,
     )
 
 
@@ -376,40 +395,59 @@ async def remember(call: Call, given: RememberInput) -> Stored:
     """Store a memory, a text in `chunks`, or `messages`; a duplicate raises its `seen_count`."""
     if given.messages is not None:
         return await _remember_messages(call, given, given.messages)
-    if given.chunks is None and (given.facts is not None or given.hints):
-        return await _remember_facts(call, given, given.facts or FactsInput())
-    if given.chunks is None:
-        result = await remembering.remember(call.services.writing, make_draft(call, given))
-        count_deduped(call, [result])
-        return result
+    draft = make_draft(call, given)
+    if given.chunks is not None:
+        return await _remember_chunks(call, given, draft, given.chunks)
+    facts = given.facts or FactsInput()
+    if facts.apply and Permission.MODIFY not in call.credential.permissions:
+        raise AccessDenied(
+            f"facts.apply needs the permission 'modify', which role '{call.credential.role}' lacks"
+        )
+    if facts.entities or facts.claims or facts.links or given.hints:
+        return await _remember_facts(call, given, draft, facts)
+    (draft,) = await call.services.scrubbing.drafts([draft])
+    result = await remembering.remember(call.services.writing, draft)
+    count_deduped(call, [result])
+    return _with_scrubbed(result, draft)
+
+
+def _with_scrubbed(result: T, draft: Draft) -> T:
+    """The result of a draft, which says if something was removed from it."""
+    if draft.is_scrubbed and isinstance(result, RememberResult):
+        return cast("T", structs.replace(result, scrubbed=True))
+    return result
+
+
+async def _remember_chunks(
+    call: Call, given: RememberInput, draft: Draft, chunks: list[str]
+) -> Chunked:
     if given.content:
         raise InvalidInput("content and chunks cannot be combined")
     if given.facts is not None:
         raise InvalidInput("facts and chunks cannot be combined")
     if given.hints is not None:
         raise InvalidInput("hints and chunks cannot be combined")
-    done = await remember_chunks(call.services.writing, make_draft(call, given), given.chunks)
+    texts = await call.services.scrubbing.fields(chunks) if draft.scrub else chunks
+    done = await remember_chunks(call.services.writing, draft, texts)
     call.services.metrics.memory.deduped_total.inc(done.duplicates)
-    return done
+    return structs.replace(done, scrubbed=texts != chunks)
 
 
-async def _remember_facts(call: Call, given: RememberInput, facts: FactsInput) -> Stored:
-    if facts.apply and Permission.MODIFY not in call.credential.permissions:
-        raise AccessDenied(
-            f"facts.apply needs the permission 'modify', which role '{call.credential.role}' lacks"
-        )
+async def _remember_facts(
+    call: Call, given: RememberInput, draft: Draft, facts: FactsInput
+) -> WithFacts:
     payloads = {"entities": facts.entities, "claims": facts.claims, "links": facts.links}
-    draft = make_draft(call, given)
-    if not (any(payloads.values()) or given.hints):
-        result = await remembering.remember(call.services.writing, draft)
-        count_deduped(call, [result])
-        return result
+    hints = given.hints or []
+    if draft.scrub:  # together, since a fact may repeat what is removed from its text
+        sent = [draft.content, payloads, hints]
+        content, payloads, hints = await call.services.scrubbing.fields(sent)
+        draft = replace(draft, content=content, is_scrubbed=[content, payloads, hints] != sent)
     agent = call.agent(given.agent_id)
     done = await remember_facts(
-        call.services.writing, agent, draft, payloads, apply=facts.apply, hints=given.hints or ()
+        call.services.writing, agent, draft, payloads, apply=facts.apply, hints=hints
     )
     count_deduped(call, [done.stored])
-    return done
+    return replace(done, stored=_with_scrubbed(done.stored, draft))
 
 
 async def _remember_messages(
@@ -420,10 +458,19 @@ async def _remember_messages(
     for name in PER_MESSAGE_FIELDS:
         if getattr(given, name) is not None:
             raise InvalidInput(f"{name} and messages cannot be combined")
-    turns = turns_of(messages)
-    done = await remember_conversation(call.services.writing, make_draft(call, given), turns)
+    draft = make_draft(call, given)
+    sent = turns = turns_of(messages)
+    if given.scrub is not False:
+        conversation = draft.sequence and conversation_of(draft, draft.sequence)
+        said = [Said(turn.text, turn.role) for turn in sent]
+        scrubbed = await call.services.scrubbing.messages(conversation, said)
+        turns = [
+            structs.replace(turn, text=each.text or (turn.text and REDACTED))
+            for turn, each in zip(sent, scrubbed, strict=True)
+        ]
+    done = await remember_conversation(call.services.writing, draft, turns, sent)
     call.services.metrics.memory.deduped_total.inc(done.duplicates)
-    return done
+    return structs.replace(done, scrubbed=sum(map(ne, sent, turns)))
 
 
 async def remember_group(
@@ -445,12 +492,12 @@ async def remember_group(
             results[position] = error
     if drafts:
         positions = list(drafts)
+        ready = await call.services.scrubbing.drafts(list(drafts.values()))
         done = await remember_each(
-            call.services.writing,
-            list(drafts.values()),
-            lambda index: is_cancelled(positions[index]),
+            call.services.writing, ready, lambda index: is_cancelled(positions[index])
         )
-        results |= zip(positions, done, strict=True)
+        results |= zip(positions, map(_with_scrubbed, done, ready), strict=True)
+        await call.services.user_guard.save()
     found = [results[position] for position in range(len(given))]
     stored = [each for each in found if each is not None]
     errors = [each if isinstance(each, Exception) else None for each in stored]
@@ -492,8 +539,9 @@ async def remember_batch(call: Call, given: BatchInput) -> list[Outcome]:
     def draft(item: MemoryInput) -> Draft:
         agent_id = item.agent_id or given.agent_id
         project = item.project or given.project
-        if (agent_id, project) != (item.agent_id, item.project):
-            item = replace(item, agent_id=agent_id, project=project)
+        general = item.general or given.general
+        if (agent_id, project, general) != (item.agent_id, item.project, item.general):
+            item = replace(item, agent_id=agent_id, project=project, general=general)
         return make_draft(call, item)
 
     return await store_items(call, given.memories, draft)
@@ -504,13 +552,14 @@ async def store_items(
 ) -> list[Outcome]:
     """Store the unsaved memories from `make` in one commit; one outcome for each item, in order."""
     outcomes = await outcomes_of(
-        items, make, partial(remembering.remember_batch, call.services.writing)
+        call, items, make, partial(remembering.remember_batch, call.services.writing)
     )
     count_deduped(call, outcomes)
     return outcomes
 
 
 async def outcomes_of(
+    call: Call,
     items: Sequence[T | MnemeshError],
     make: Callable[[T], Draft],
     store: Callable[[list[Draft]], Awaitable[Sequence[Outcome]]],
@@ -521,7 +570,8 @@ async def outcomes_of(
     """
     outcomes: dict[int, Outcome] = {}
     drafts: dict[int, Draft] = {}
-    for position, item in enumerate(items):
+    # An item of a user shows that the agent serves users, also to the items that precede it.
+    for position, item in sorted(enumerate(items), key=lambda each: not _names_user(each[1])):
         if isinstance(item, MnemeshError):
             outcomes[position] = item
             continue
@@ -530,8 +580,14 @@ async def outcomes_of(
         except MnemeshError as error:
             outcomes[position] = error
     if drafts:
-        outcomes |= zip(drafts, await store(list(drafts.values())), strict=True)
+        positions = sorted(drafts)
+        ready = await call.services.scrubbing.drafts([drafts[each] for each in positions])
+        outcomes |= zip(positions, map(_with_scrubbed, await store(ready), ready), strict=True)
     return [outcomes[position] for position in range(len(items))]
+
+
+def _names_user(item: object) -> bool:
+    return isinstance(item, MemoryInput) and item.user_id is not None
 
 
 def count_deduped(call: Call, results: Sequence[object]) -> None:
@@ -542,9 +598,9 @@ def count_deduped(call: Call, results: Sequence[object]) -> None:
 
 
 def make_draft(call: Call, given: MemoryInput) -> Draft:
-    """The unsaved memory for an input. Raises InvalidInput, AccessDenied, NotFound, ScopeErased."""
+    """The unsaved memory for an input. Raises InvalidInput, and as `Call.writer` does."""
     context = call.services.writing
-    agent = call.for_user(given.user_id).agent(given.agent_id)
+    agent = call.for_user(given.user_id).writer(given.agent_id, general=given.general)
     if len(given.content) > context.settings.max_bytes:  # characters: fewer than bytes
         raise ContentTooLarge(f"content exceeds {context.settings.max_bytes} bytes")
     if given.ttl_seconds is not None and given.expires_at is not None:
@@ -575,6 +631,7 @@ def make_draft(call: Call, given: MemoryInput) -> Draft:
         vector=given.vector,
         actor=call.credential.actor,
         seen=call.seen,
+        scrub=given.type == TURN if given.scrub is None else given.scrub,
     )
 
 
@@ -624,7 +681,8 @@ async def modify(call: Call, given: ModifyInput) -> Memory | int:
     )
     context = call.services.writing
     actor = call.credential.actor
-    agent = call.agent(given.agent_id)
+    has_text = bool(given.content or given.metadata or given.tags or given.add_tags)
+    agent = call.writer(given.agent_id, general=given.general or not has_text)
     if given.id is not None:
         (memory_id,) = await present_ids(context, agent, [given.id])
         return await modifying.modify(

@@ -127,6 +127,10 @@ class Draft:
     """When it was collected, if it has waited since; an erasure after that refuses it."""
     seen: Hlc | None = None
     """The node's time that the caller saw before it first sent this; see `late_writes`."""
+    scrub: bool = False
+    """Whether no person has chosen to store it, so that `Scrubbing.drafts` scrubs it."""
+    is_scrubbed: bool = False
+    """Whether that has removed something."""
 
 
 @dataclass(frozen=True, slots=True)

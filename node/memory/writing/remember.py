@@ -218,6 +218,7 @@ class Chunked(msgspec.Struct, frozen=True):
     parts: tuple[Memory, ...]
     duplicates: int
     """Number of parts that existed already."""
+    scrubbed: bool = False
 
     @property
     def deduped(self) -> bool:
@@ -285,12 +286,10 @@ async def _occurrence(
     have none and the stored group was replaced, or if they `would_overwrite` its metadata.
     `first_source` gives the source id of the first member of a named group.
     """
-    label = normal_label(draft.scope_label or "", "scope") or None
-    owner = draft.agent_id, draft.project_id, draft.user_id, label, draft.visibility
     metadata = json.dumps(metadata_object(draft.metadata), sort_keys=True)
 
     async def first_of(name: str) -> Memory | None:
-        return await context.db.read(memories.by_source, *owner, first_source(name))
+        return await _by_source(context, draft, first_source(name))
 
     while True:
         stored = await first_of(name)
@@ -355,6 +354,8 @@ class Conversation(msgspec.Struct, frozen=True):
     turns: tuple[Memory, ...]
     duplicates: int
     """Number of turns that existed already."""
+    scrubbed: int = 0
+    """Number of messages from which the node has removed something."""
 
     @property
     def deduped(self) -> bool:
@@ -362,13 +363,14 @@ class Conversation(msgspec.Struct, frozen=True):
 
 
 async def remember_conversation(
-    context: WriteContext, draft: Draft, turns: Sequence[Turn]
+    context: WriteContext, draft: Draft, turns: Sequence[Turn], sent: Sequence[Turn] = ()
 ) -> Conversation:
     """Store up to 500 turns, all or none.
 
     `draft` has the common fields and the first position. A turn at an occupied position replaces
     the text there, so the call is idempotent. Without a `sequence`, equal conversations are
-    deduplicated. Raises InvalidInput, and as `remember` does.
+    deduplicated, also with one that was stored as `sent`, before the turns were scrubbed.
+    Raises InvalidInput, and as `remember` does.
     """
     if not 1 <= len(turns) <= MAX_BATCH:
         raise InvalidInput(f"messages must have 1 to {MAX_BATCH} items")
@@ -384,7 +386,7 @@ async def remember_conversation(
     sequence = sequence or await _occurrence(
         context,
         draft,
-        _digest([(turn.who, turn.text) for turn in turns]),
+        await _name_of(context, draft, turns, sent),
         turns[start].created_at or draft.created_at,
         lambda name: turn_source(name, start),
         lambda stored: not includes(_turn_metadata(draft, turns[start]), stored),
@@ -398,6 +400,24 @@ async def remember_conversation(
         tuple(result.memory for result in results),
         sum(result.deduped for result in results),
     )
+
+
+async def _name_of(
+    context: WriteContext, draft: Draft, turns: Sequence[Turn], sent: Sequence[Turn]
+) -> str:
+    """The digest of the turns. With that of the `sent` ones, anyone could guess a secret."""
+    if sent and sent != turns:
+        name = _digest([(turn.who, turn.text) for turn in sent])
+        first = next(at for at, turn in enumerate(sent) if turn.text.strip())
+        if await _by_source(context, draft, turn_source(name, first)):
+            return name
+    return _digest([(turn.who, turn.text) for turn in turns])
+
+
+async def _by_source(context: WriteContext, draft: Draft, source_id: str) -> Memory | None:
+    label = normal_label(draft.scope_label or "", "scope") or None
+    owner = draft.agent_id, draft.project_id, draft.user_id, label, draft.visibility
+    return await context.db.read(memories.by_source, *owner, source_id)
 
 
 def turn_drafts(draft: Draft, turns: Sequence[Turn], sequence: str, first: int) -> list[Draft]:

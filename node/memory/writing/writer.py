@@ -58,12 +58,14 @@ MAX_CONFLICTS = 4
 class RememberResult(msgspec.Struct, frozen=True):
     """The stored row; `deduped` if the memory already existed and nothing was inserted.
 
-    `merged` are the fields that the call changed in it.
+    `merged` are the fields that the call changed in it, and `scrubbed` says that the node has
+    removed something from its text.
     """
 
     memory: Memory
     deduped: bool
     merged: tuple[str, ...] = ()
+    scrubbed: bool = False
 
 
 class KeyReused(Conflict):

@@ -16,8 +16,14 @@ def default_reach(context: SearchContext, agent: AgentProfile) -> DefaultReach:
     usual = context.settings.reach
     if usual != "project":
         return usual
-    may_ask = agent.users == GENERAL and agent.read_policy is not ReadPolicy.ISOLATED
-    return usual if may_ask and context.lacks_copies(agent.project_id) else "local"
+    return usual if agent.users == GENERAL and may_miss_shared(context, agent) else "local"
+
+
+def may_miss_shared(context: SearchContext, agent: AgentProfile) -> bool:
+    """Whether the node relies on asking members for what the agent's colleagues have shared."""
+    reads_colleagues = agent.read_policy is not ReadPolicy.ISOLATED
+    is_asking = context.settings.reach == "project"
+    return is_asking and reads_colleagues and context.lacks_copies(agent.project_id)
 
 
 def may_ask_by_default(context: SearchContext) -> bool:

@@ -37,8 +37,8 @@ from node.api.operation import Call, count_call, operation
 from node.api.route import Route
 from node.search import recall as local
 from node.search.conflicts import with_conflicts
-from node.search.degraded import WENT_BACK
-from node.search.mesh.default_reach import default_reach
+from node.search.degraded import NOT_ASKED, WENT_BACK
+from node.search.mesh.default_reach import default_reach, may_miss_shared
 from node.search.mesh.recall import recall_mesh
 from node.search.neighbours import with_neighbours
 from node.search.operations.results import Recalled, recalled
@@ -227,6 +227,8 @@ async def recall_within_reach(call: Call, given: RecallInput, query: RecallQuery
     started = time.perf_counter()
     if reach == "local":
         found = await local.recall(context, query)
+        if may_miss_shared(context, agent):
+            found = replace(found, degraded=(*found.degraded, NOT_ASKED))
     else:
         found = await recall_mesh(
             context, call.services.mesh, query, auto=reach == "auto", by_default=reach == "project"

@@ -10,15 +10,14 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Annotated, Final
 
-import trio
 from msgspec import UNSET, structs
 
 from mnemesh.client.chat import is_shortened, shortened
-from mnemesh.scrub import scrub
 from node.access.tokens import Permission
 from node.api.inputs import (
     MAX_OFFSET,
     AllUsers,
+    General,
     Id,
     Input,
     Label,
@@ -39,11 +38,12 @@ from node.api.results import Count, Omittable, Result, Time, UsedLimit
 from node.api.route import MAX_IMPORT, Route
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.memory.operations.writes import MemoryInput, Message, make_draft, turns_of
-from node.memory.writing.remember import Turn
+from node.memory.writing.scrubbing import Said, Scrubbed, conversation_of
 from node.sessions import new_turns
 from node.sessions.operations.cursors import SessionCursor, write_cursor
 from node.sessions.store import session_key
 from node.sessions.summaries import Summary, summaries
+from node.sessions.wordings import Wordings
 from storage.errors import InvalidInput
 from storage.model import LAST_POSITION, Memory, MemoryId, Viewer, id_text, iso_time
 from storage.postgres.pool import Tx
@@ -90,14 +90,15 @@ class AppendInput(SessionName):
     text and `created_at` it does not know, and supersedes nothing.
     Otherwise, if a message differs from the turn at its place, as after an edit, the turns from
     there on are superseded. `position` is that of the first message; without it, the node guesses.
-    `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text, as the
-    hooks do. The other fields apply to each stored turn.
+    `entities` replaces the checkpoint. Credentials and `<private>` text are removed, unless `scrub`
+    is false. The other fields apply to each stored turn.
     Forgotten messages are left out. So are those from before an erasure of their user or the
     deletion of their session, unless they are `imported`.
     """
 
     harness: Label | None = None
     messages: Annotated[list[Message], described(minItems=1, maxItems=MAX_MESSAGES)]
+    general: General = False  # it has no user on purpose; needed once the agent serves users
     only_new: bool = False
     idempotency_key: Key | None = None
     position: Position | None = None
@@ -106,7 +107,7 @@ class AppendInput(SessionName):
     visibility: Annotated[VisibilityField, described(enum=["global", "private"])] | None = None
     metadata: Metadata | None = None
     ttl_seconds: Lifetime = None
-    scrub: bool = False
+    scrub: bool = True
     imported: bool = False
     by_time: bool = False
 
@@ -115,10 +116,13 @@ class AppendInput(SessionName):
 class EndInput(SessionName):
     """`summary` replaces the session's summary, and `entities` its checkpoint.
 
-    `captured_at` is the time of an end that has waited in a queue.
+    The summary is scrubbed like a turn, unless `scrub` is false. `captured_at` is the time of an
+    end that has waited in a queue.
     """
 
     summary: NonBlank | None = None
+    general: General = False  # it has no user on purpose; needed once the agent serves users
+    scrub: bool = True
     entities: Entities | None = None
     captured_at: Timestamp = None
 
@@ -150,7 +154,8 @@ class SessionInfo(Result):
     """A session. `summary_kind` is `given`, `model`, or `extractive` for quotations from turns.
 
     `checkpoint` has the ids of the entities that it is about. `turn_count` counts the turns
-    that can be read, whereas `next_position` also counts removed ones.
+    that can be read, whereas `next_position` also counts removed ones. `scrubbed` says that the
+    node has removed credentials or private text from the summary that this call gave.
     """
 
     session: str
@@ -164,6 +169,7 @@ class SessionInfo(Result):
     summary_kind: str | None
     checkpoint: list[str]
     turn_count: Omittable[int] = UNSET
+    scrubbed: Omittable[bool] = UNSET
 
 
 class AppendedTurns(Result):
@@ -173,6 +179,7 @@ class AppendedTurns(Result):
     `unmatched` ones that only precede a stored turn, as a summary does. `erased` messages may be
     from before an erasure. `skipped` ones are system messages, or have no text. Of the new turns,
     `shortened` were too long to store whole. They took the place of `superseded` stored turns.
+    The node has removed credentials or private text from `scrubbed` of the messages.
     """
 
     session: str
@@ -185,6 +192,7 @@ class AppendedTurns(Result):
     skipped: Omittable[int] = UNSET
     shortened: Omittable[int] = UNSET
     superseded: Omittable[int] = UNSET
+    scrubbed: Omittable[int] = UNSET
 
 
 class SessionPage(Result):
@@ -268,26 +276,32 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
     common = MemoryInput(
         content="",
         agent_id=given.agent_id,
+        general=given.general,
         tags=given.tags,
         visibility=given.visibility,
         metadata=given.metadata,
         ttl_seconds=given.ttl_seconds,
     )
+    draft = make_draft(call, common)
     given_turns = turns_of(given.messages)
+    sent = [turn for turn in given_turns if turn.text.strip() and turn.role not in INSTRUCTIONS]
+    scrubbed = [Scrubbed(turn.text, turn.text) for turn in sent]
     if given.scrub:
-        given_turns = await trio.to_thread.run_sync(lambda: list(map(_scrubbed, given_turns)))
+        said = [Said(turn.text, turn.role) for turn in sent]
+        scrubbed = await call.services.scrubbing.messages(conversation_of(draft, key.key), said)
     max_bytes = call.services.writing.settings.max_bytes
     turns = [
-        structs.replace(turn, text=shortened(turn.text, turn.role, max_bytes))
-        for turn in given_turns
-        if turn.text.strip() and turn.role not in INSTRUCTIONS
+        structs.replace(turn, text=shortened(each.text, turn.role, max_bytes))
+        for turn, each in zip(sent, scrubbed, strict=True)
+        if each.text
     ]
     if given.idempotency_key is not None:
         turns = new_turns.with_keys(turns, key.key, given.idempotency_key)
     done = await call.services.sessions.append(
         key,
-        make_draft(call, common),
+        draft,
         turns,
+        wordings=Wordings.of(sent, scrubbed, max_bytes),
         only_new=given.only_new,
         by_time=given.by_time,
         position=given.position,
@@ -308,11 +322,8 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
         skipped=len(given_turns) - len(turns),
         shortened=sum(is_shortened(turn.content) for turn in done.turns),
         superseded=done.superseded,
+        scrubbed=sum(turn.text != each.text for turn, each in zip(sent, scrubbed, strict=True)),
     )
-
-
-def _scrubbed(turn: Turn) -> Turn:
-    return structs.replace(turn, text=scrub(turn.text))
 
 
 @operation(
@@ -324,16 +335,23 @@ def _scrubbed(turn: Turn) -> Turn:
 )
 async def end_session(call: Call, given: EndInput) -> SessionInfo:
     """End a session; without a summary it gets an extractive one."""
-    key = session_key(call.agent(given.agent_id), given.session)
+    agent = call.writer(given.agent_id, general=given.general or given.summary is None)
+    key = session_key(agent, given.session)
     store = call.services.sessions
     session = await store.get(key)
     if given.captured_at is not None:
         await store.check_captured(key, given.captured_at)
-    if given.summary is not None:
-        await store.set_summary(session, given.summary, actor=call.credential.actor, seen=call.seen)
+    summary = given.summary
+    if summary is not None and given.scrub:
+        conversation = conversation_of(key, key.key)
+        ((summary, _),) = await call.services.scrubbing.messages(conversation, [Said(summary)])
+    if summary:
+        await store.set_summary(session, summary, actor=call.credential.actor, seen=call.seen)
     if given.entities is not None:
         await call.services.db.transact(sessions.set_checkpoint, session.id, given.entities)
-    return await _info(call, await store.end(key))
+    info = await _info(call, await store.end(key))
+    info.scrubbed = summary != given.summary or UNSET
+    return info
 
 
 @operation(

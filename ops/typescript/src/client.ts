@@ -1,6 +1,6 @@
 import { environment, workspaceNode } from "#local";
 
-import { actingUser, checkMissingUser, checkOverwrite, hasOutlivedBlock } from "./conversation.js";
+import { actingUser, checkMissingUser, hasOutlivedBlock, isWithoutUser } from "./conversation.js";
 import { InvalidArgument } from "./errors.js";
 import { ROUTES, WATCH_ROUTE } from "./generated/routes.js";
 import type * as types from "./generated/types.js";
@@ -22,8 +22,8 @@ export interface ClientOptions {
   /** The name or id of the agent to act for. Default: the token's agent, or the node's own. */
   agent?: string | undefined;
   /**
-   * Refuses a call that stores or reads memories and has no user, unless it is inside `withoutUser`. Pass it in every
-   * program that serves people. Projects, their agents and the clients from `forUser` inherit it.
+   * Refuses every call that stores or reads memories and has no user, unless it is inside `withoutUser`. By default only
+   * writes are refused, once there has been a user. Projects, their agents and the clients from `forUser` inherit it.
    */
   requireUser?: boolean | undefined;
   /** How long a call waits for a node that is unreachable or not ready. Default: 30,000. */
@@ -74,7 +74,7 @@ export class Mnemesh {
 
   /**
    * A client whose every call acts for one end user, and cannot name another. It stores memories
-   * for that user, and sees those and, with `include_general`, the ones without a user.
+   * for that user, and sees those and, with `include_general`, the global ones without a user.
    */
   forUser(userId: string, { include_general = true }: { include_general?: boolean } = {}): Mnemesh {
     // A missing id must not turn a user's memories into general ones.
@@ -238,11 +238,11 @@ export class Mnemesh {
     const fields = present(given);
     this.#addAgent(route, fields);
     this.#addBoundUser(name, route, fields);
-    if (name === "putItems" && fields.user_id == null) checkOverwrite();
     const use = fields.query === undefined ? route.use : "read"; // with a query, `forget` returns candidates
     if (route.context.includes("user_id")) fields.user_id = actingUser(fields, use);
     if (Array.isArray(fields.lines)) fields.lines = fields.lines.map((line) => lineInConversation(line, use));
-    if (route.needsUser && !hasUser(fields)) checkMissingUser(use, this.#options.requireUser ?? false);
+    if (route.context.includes("general") && fields.user_id == null && isWithoutUser()) fields.general ??= true;
+    if (route.needsUser && !saysWhose(fields)) checkMissingUser(use, this.#options.requireUser ?? false);
     return present(fields);
   }
 
@@ -315,14 +315,15 @@ function baseUrl(given: string): string {
 function lineInConversation(line: Fields | null, use: Use): Fields | null {
   const named = line?.to_user ?? line?.user_id;
   const acting = actingUser({ user_id: named }, use);
+  if (acting == null && isWithoutUser()) return { general: true, ...line };
   return acting === named ? line : { ...line, to_user: acting };
 }
 
-/** Whether a call names a user, or is a batch or an import in which each memory has a user of its own. */
-function hasUser({ user_id, lines, memories }: Fields): boolean {
-  if (user_id) return true;
+/** Whether a call has a user or the mark `general`, or is a batch or an import in which each memory has one of these. */
+function saysWhose({ user_id, general, lines, memories }: Fields): boolean {
+  if (user_id || general) return true;
   const batch = lines ?? memories;
-  return Array.isArray(batch) && batch.every((each) => each?.user_id || each?.to_user);
+  return Array.isArray(batch) && batch.every((each) => each?.user_id || each?.to_user || each?.general);
 }
 
 /** The user's words in a prompt. Pictures and files stay here, since they would not be searched for. */

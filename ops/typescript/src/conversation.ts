@@ -2,7 +2,7 @@
 //
 // Code that still has the async context of a block that has ended is either the block's own work in the background,
 // or someone else's, such as the next event of a shared socket. Nothing tells the two apart. So what it writes is the
-// user's, which keeps that out of everyone else's prompts, and it reads nothing of the user's.
+// user's, which keeps that out of everyone else's prompts, and its reads are refused.
 import { asyncStorage, HAS_ASYNC_CONTEXT } from "#local";
 
 import { InvalidArgument, UserRequired } from "./errors.js";
@@ -15,26 +15,31 @@ export interface Conversation {
   user_id?: string | undefined;
 }
 
-export interface ConversationOptions extends Conversation {
-  /** With false, it ignores the blocks around it, as the block for a request or a job should. Default: true. */
+export interface ConversationOptions {
+  /** The key of the session, which `currentConversation` gives to the code that stores turns. */
+  key?: string | undefined;
+  /** The end user. With `undefined` or `null` the block is a visitor's, who reads general memories and stores nothing. */
+  user_id?: string | null | undefined;
+  /** With false, a block without the option `user_id` ignores the blocks around it too. Default: true. */
   inherit?: boolean | undefined;
   /** Keeps the block open until this has settled too, for a function that returns before its work ends. */
   until?: PromiseLike<unknown> | undefined;
 }
 
-/** A call that has set a user or a key. That of `withoutUser` has no value. */
+/** A call that has set a user or a key. A visitor's has no value, nor has that of `withoutUser`. */
 class Block {
   readonly value: string | undefined;
+  /** It has no user on purpose, unlike the block of a visitor. */
+  readonly isGeneral: boolean;
   readonly #outer: Block | undefined;
   #hasEnded = false;
   /** Its function has returned without a promise, as a middleware's `next()` does, so its work may still go on. */
   hasNoEnd = false;
-  /** Code has read after its end, and so without its user. */
-  hasMissedRead = false;
 
-  constructor(value: string | undefined, outer: Block | undefined) {
+  constructor(value: string | undefined, outer: Block | undefined, isGeneral = false) {
     this.value = value;
-    this.#outer = outer?.value === value ? ifOpen(outer) : undefined;
+    this.isGeneral = isGeneral;
+    this.#outer = outer?.value === value && outer?.isGeneral === isGeneral ? ifOpen(outer) : undefined;
   }
 
   /** Whether this block is still running, or an outer one with the same value. */
@@ -47,25 +52,17 @@ class Block {
   }
 }
 
-const MEMORY_FOR_NOBODY =
-  "a memory is being stored without a user, so every user can read it. This process serves users, and may have lost " +
-  "one in a callback or a queue. Pass `requireUser: true` to the client to refuse such calls, and store general " +
-  "memories inside `withoutUser`.";
-const LATE_READ =
-  "a call reads after its conversation has ended, so it gets none of that user's memories. If the function of the " +
-  "conversation returns before its work ends, as one that returns a stream does, pass `until`.";
-
 const storage = asyncStorage<{ key: Block | undefined; user: Block | undefined }>();
-const givenWarnings = new Set<string>();
 let hasHadUser = false;
 
 /**
  * Runs `work` for one end user in one conversation, and returns its result. Within it, every client that names no
- * user acts for this one, as with `forUser`, and a call that names another user is refused. An inner conversation
- * keeps the key or the user that it leaves out. To store a general memory from inside, use `withoutUser`.
+ * user acts for this one, as with `forUser`, and a call that names another user is refused. A block with the option
+ * `user_id` starts afresh, whatever its value. One without it keeps the user and the key of the block around it. To store
+ * a general memory from inside, use `withoutUser`.
  *
  * The block ends once the promise of `work` and `until` have settled; without either, it has no end. Code that outlives
- * it still stores for the user, but reads nothing of theirs.
+ * it still stores for the user, but its reads throw `UserRequired`.
  */
 export async function conversation<T>(given: ConversationOptions, work: () => T | Promise<T>): Promise<T> {
   if (typeof given !== "object" || given === null || typeof work !== "function") {
@@ -77,18 +74,19 @@ export async function conversation<T>(given: ConversationOptions, work: () => T 
   const { key, user_id, inherit = true, until } = checked(given);
   // Only its time matters. `finished(response)` is rejected whenever a visitor hangs up, perhaps while `work` runs.
   const untilSettled = until && Promise.allSettled([until]);
-  if (inherit && user_id !== undefined) actingUser({ user_id }, "read"); // refuses another user than an outer block's
-  hasHadUser ||= user_id !== undefined;
-  const outer = inherit ? storage.getStore() : undefined;
+  const setsUser = "user_id" in given;
+  hasHadUser ||= user_id != null;
+  const outer = storage.getStore();
+  const inherited = inherit && !setsUser ? outer : undefined;
   const ownKey = key === undefined ? undefined : new Block(key, outer?.key);
-  const ownUser = user_id === undefined ? undefined : new Block(user_id, outer?.user);
+  const ownUser = setsUser ? new Block(user_id ?? undefined, outer?.user) : undefined;
   const end = () => {
     ownKey?.end();
     ownUser?.end();
   };
   let hasEnd = true;
   try {
-    const result = storage.run({ key: ownKey ?? ifOpen(outer?.key), user: ownUser ?? ifOpen(outer?.user) }, work);
+    const result = storage.run({ key: ownKey ?? ifOpen(inherited?.key), user: ownUser ?? ifOpen(inherited?.user) }, work);
     hasEnd = typeof (result as Partial<PromiseLike<T>> | undefined)?.then === "function";
     return await result;
   } finally {
@@ -101,7 +99,7 @@ export async function conversation<T>(given: ConversationOptions, work: () => T 
 function checked(given: ConversationOptions): ConversationOptions {
   const { key, user_id, inherit, until, ...others } = given;
   for (const name in others) throw new InvalidArgument(`unknown option: ${name}`);
-  for (const [name, value] of Object.entries({ key, user_id })) {
+  for (const [name, value] of Object.entries({ key, user_id: user_id ?? undefined })) {
     if (value !== undefined && (typeof value !== "string" || !value.trim())) {
       throw new InvalidArgument(`${name}: expected a text that is not empty`);
     }
@@ -112,12 +110,12 @@ function checked(given: ConversationOptions): ConversationOptions {
 }
 
 /**
- * Runs `work` for nobody on purpose, also with `requireUser`, until it has returned or its promise has settled.
+ * Runs `work` for nobody on purpose, and marks its writes as general, until it has returned or its promise has settled.
  * A client from `forUser` keeps its user, and the conversation keeps its key.
  */
 export function withoutUser<T>(work: () => T): T {
   const outer = storage.getStore();
-  const block = new Block(undefined, outer?.user);
+  const block = new Block(undefined, outer?.user, true);
   let result: T | undefined;
   try {
     result = storage.run({ key: outer?.key, user: block }, work);
@@ -156,40 +154,26 @@ export function hasOutlivedBlock(): boolean {
   return block?.value !== undefined && !block.isOpen;
 }
 
-/** Judges a call that has no user. Throws `UserRequired`, or may warn. */
-export function checkMissingUser(use: Use, isRequired: boolean): void {
-  const block = storage.getStore()?.user;
-  const isWithoutUser = block?.isOpen && block.value === undefined;
-  if (isWithoutUser) return;
-  if (isRequired) {
-    const cause = block === undefined ? "has no user" : "is outside the block that it came from";
-    throw new UserRequired(
-      `this call ${cause}, and the client has \`requireUser\`. Name its user with \`forUser\` or \`conversation\`, ` +
-        "whose `until` keeps a block open, or enclose it in `withoutUser` if it concerns the general memories",
-    );
-  }
-  if (use === "store" && hasHadUser) warnOnce(MEMORY_FOR_NOBODY);
-  if (use === "read" && block?.value !== undefined) {
-    block.hasMissedRead = true;
-    warnOnce(LATE_READ);
-  }
+/** Whether the caller is inside `withoutUser`. */
+export function isWithoutUser(): boolean {
+  return ifOpen(storage.getStore()?.user)?.isGeneral ?? false;
 }
 
-/** Before a put of items that names no user. After a read that has missed the user's item, it would lose their data. */
-export function checkOverwrite(): void {
-  if (!storage.getStore()?.user?.hasMissedRead) return;
+/** Throws `UserRequired` for a call without a user, if it may have lost one. */
+export function checkMissingUser(use: Use, isRequired: boolean): void {
+  if (isWithoutUser()) return;
+  const isVisitor = storage.getStore()?.user?.isGeneral === false;
+  let cause: string;
+  if (hasOutlivedBlock()) cause = "is outside the conversation that it came from";
+  else if (isRequired) cause = "has no user, and the client has `requireUser`";
+  else if (use === "store" && (hasHadUser || isVisitor)) cause = "has no user, and this process serves users";
+  else return;
   throw new UserRequired(
-    "this call would replace a user's item after a read that could not see it, since their conversation has ended; " +
-      "use a client from `forUser` for both",
+    `this call ${cause}. Name its user with \`forUser\` or \`conversation\`, whose \`until\` keeps a block open, or ` +
+      "enclose it in `withoutUser` if it concerns the general memories",
   );
 }
 
 function ifOpen(block: Block | undefined): Block | undefined {
   return block?.isOpen ? block : undefined;
-}
-
-function warnOnce(text: string): void {
-  if (givenWarnings.has(text)) return;
-  givenWarnings.add(text);
-  console.warn(`mnemesh: ${text} This warning is given once.`);
 }

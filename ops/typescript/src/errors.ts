@@ -14,12 +14,13 @@ export class ClientError extends Error {
 /** An argument is invalid; nothing was sent. */
 export class InvalidArgument extends ClientError {
   override name = "InvalidArgument";
-  override readonly code = "invalid";
+  override readonly code: string = "invalid";
 }
 
-/** A client with `requireUser` was called without a user; nothing was sent. */
+/** A call has no user and may have lost one; nothing was stored. */
 export class UserRequired extends InvalidArgument {
   override name = "UserRequired";
+  override readonly code = "user_required";
 }
 
 /** No node answered in time. The message says so if the call may have taken effect. */

@@ -3,7 +3,7 @@
 // A repeatable request is sent again after a lost answer, or while the node is starting, stopping
 // or without its database. Any other request is sent again only if it certainly had no effect.
 // All attempts of a call carry the node's time from before the first, so a late one cannot undo a removal.
-import { type ClientError, NodeUnavailable, ProtocolError, Refused } from "./errors.js";
+import { type ClientError, NodeUnavailable, ProtocolError, Refused, UserRequired } from "./errors.js";
 import { LATE_WRITE, MAX_RESTARTS, NOT_ACTIVE, TIME_HEADER, TRANSIENT } from "./generated/routes.js";
 import type { ErrorBody } from "./generated/types.js";
 import { NDJSON, type Request } from "./request.js";
@@ -227,6 +227,7 @@ function connectionError(url: string, cause: unknown): ClientError {
 /** The error for an answer whose status is not a success. */
 function statusError(url: string, status: number, text: string): ClientError {
   const problem = errorBody(text);
+  if (problem?.code === "user_required") return new UserRequired(problem.error);
   if (problem) return new Refused(status, problem);
   if (GATEWAY.includes(status)) return new AnswerLost(`the proxy at ${url} answered ${status}`);
   return new ProtocolError(`the server at ${url} answered ${status}, and not as a mnemesh node does`);

@@ -1285,6 +1285,7 @@ CREATE TABLE public.agents (
     purged_at timestamp with time zone,
     retired boolean DEFAULT false NOT NULL,
     lost_numbers int8multirange DEFAULT int8multirange(int8range((0)::bigint, public.delivery_floor(), '()'::text)) NOT NULL,
+    serves_users boolean DEFAULT false NOT NULL,
     CONSTRAINT agents_check CHECK (((read_policy <> 'group'::text) OR (policy_group IS NOT NULL))),
     CONSTRAINT agents_read_policy_check CHECK ((read_policy = ANY (ARRAY['isolated'::text, 'shared'::text, 'group'::text])))
 );

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 
 import msgspec
@@ -32,7 +32,13 @@ async def put_agent(tx: Tx, agent: AgentProfile) -> None:
         read_policy=agent.read_policy.value,
         policy_group=agent.policy_group,  # whose memories it reads under the policy `group`
         project_id=agent.project_id,
+        serves_users=agent.serves_users,
     )
+
+
+async def mark_serving_users(tx: Tx, ids: Collection[AgentId]) -> None:
+    """Record that agents of this node have been called for a user."""
+    await tx.execute(SQL.mark_serving_users, ids=list(ids))
 
 
 async def retire_agent(tx: Tx, agent_id: AgentId) -> None:
@@ -56,6 +62,7 @@ async def agents(tx: Tx) -> list[AgentProfile]:
             policy_group=row["policy_group"],
             project_id=row["project_id"],
             retired=row["retired"],
+            serves_users=row["serves_users"],
         )
         for row in await tx.fetch(SQL.agents)
     ]

@@ -2,11 +2,15 @@
 
 -- name: upsert_agent
 -- Insert or update an agent of this node; a retired one is active again.
-INSERT INTO agents (agent_id, name, description, read_policy, policy_group, project_id)
-VALUES (:agent_id, :name, :description, :read_policy, :policy_group, :project_id)
+INSERT INTO agents (agent_id, name, description, read_policy, policy_group, project_id, serves_users)
+VALUES (:agent_id, :name, :description, :read_policy, :policy_group, :project_id, :serves_users)
 ON CONFLICT (agent_id) DO UPDATE SET name = excluded.name, description = excluded.description,
     read_policy = excluded.read_policy, policy_group = excluded.policy_group,
-    project_id = excluded.project_id, retired = false;
+    project_id = excluded.project_id, retired = false, serves_users = agents.serves_users OR excluded.serves_users;
+
+-- name: mark_serving_users
+-- Record that agents of this node have been called for a user.
+UPDATE agents SET serves_users = true WHERE agent_id = ANY (:ids::bytea[]) AND NOT serves_users;
 
 -- name: retire_agent
 -- Mark an agent of this node as retired.
@@ -18,7 +22,7 @@ DELETE FROM agents WHERE agent_id = :agent_id;
 
 -- name: agents
 -- All agents of this node, retired ones included.
-SELECT agent_id, name, description, read_policy, policy_group, project_id, retired FROM agents ORDER BY name;
+SELECT agent_id, name, description, read_policy, policy_group, project_id, retired, serves_users FROM agents ORDER BY name;
 
 -- name: agent_name
 -- The name of an agent of this node.

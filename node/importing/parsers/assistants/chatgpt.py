@@ -83,4 +83,4 @@ def _of_fragments(message: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-READER: Final = ExportParser(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read, is_personal=True)

@@ -46,4 +46,4 @@ def _parts(message: dict[str, Any]) -> Iterator[Extracted]:
             yield Extracted(said | {"id": f"{message.get('uuid')}/{number}", "text": text})
 
 
-READER: Final = ExportParser(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read, is_personal=True)

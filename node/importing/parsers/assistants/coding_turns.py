@@ -110,6 +110,7 @@ class CodingTurns:
             **message.fields,
             "visibility": "global" if file.share else "private",
             "metadata": metadata,
+            "scrub": False,  # the reader has scrubbed each message before it was divided
         }
         uuid = said.line["uuid"]
         for number, text in enumerate(pieces(said.text)):

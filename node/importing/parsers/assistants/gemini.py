@@ -119,4 +119,4 @@ def _canvas(activity: Mapping[str, Any], title: str, file: SourceFile) -> Iterat
             yield replace(piece, at="", fields=about.fields, conversation=f"gemini:canvas:{time}")
 
 
-READER: Final = ExportParser(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read, is_personal=True)

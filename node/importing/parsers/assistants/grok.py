@@ -54,4 +54,4 @@ def _plain(time: Any) -> Any:
     return time
 
 
-READER: Final = ExportParser(_conversations, _read)
+READER: Final = ExportParser(_conversations, _read, is_personal=True)

@@ -139,4 +139,4 @@ def _is_said(item: Mapping[str, Any]) -> bool:
     return item.get("type") == "message" or item.get("phase") == "answer"
 
 
-READER: Final = ExportParser(records_in, _read)
+READER: Final = ExportParser(records_in, _read, is_personal=True)

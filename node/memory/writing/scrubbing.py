@@ -1,0 +1,127 @@
+"""Scrubs what no person chose to store: the turns of conversations, and the notes of models.
+
+A reply may repeat what an earlier message has hidden, so the node keeps the fingerprints of hidden
+text for each conversation. They stay in RAM, since anyone who had them could test a guess.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
+
+import trio
+
+from mnemesh.scrub import REDACTED, Scrubber
+from node.memory.writing.drafts import Draft
+from storage.model import Owned
+from storage.text.question import USERS
+
+INLINE_CHARS: Final = 1 << 14
+"""Maximum characters that are scrubbed on the event loop (2 ms); more go to a thread."""
+MAX_FINGERPRINTS: Final = 200_000
+"""Of all conversations; beyond this, those of the least recent ones are dropped."""
+MAX_CLEAN: Final = 100_000
+"""Messages that are known to need no scrubbing, so that a resent history is not read again."""
+
+
+class Said(NamedTuple):
+    """A text, with the role of its speaker if it has one."""
+
+    text: str
+    role: str | None = None
+
+
+class Scrubbed(NamedTuple):
+    """What may be stored of a text."""
+
+    text: str
+    with_repeats: str
+    """The same without regard to what other messages have hidden."""
+
+
+class Scrubbing:
+    """The scrubbers of one node's conversations, by a hash that names no user."""
+
+    def __init__(self) -> None:
+        self._scrubbers: dict[int, Scrubber] = {}
+        self._clean: set[int] = set()
+
+    async def messages(self, conversation: Hashable, said: Sequence[Said]) -> list[Scrubbed]:
+        """Scrub messages of one conversation. With None for it, nothing is kept for later calls."""
+        key = hash(conversation)
+        scrubber = self._scrubbers.get(key) or Scrubber()
+        unread = (each for each in said if scrubber.hidden or hash(each.text) not in self._clean)
+        unread_chars = sum(len(each.text) for each in unread)
+        if unread_chars > INLINE_CHARS:
+            done = await trio.to_thread.run_sync(self._scrub, scrubber, said)
+        else:
+            done = self._scrub(scrubber, said)
+        if scrubber.hidden and conversation is not None:
+            self._keep(key, scrubber)
+        return done
+
+    def _scrub(self, scrubber: Scrubber, said: Sequence[Said]) -> list[Scrubbed]:
+        """All messages are read first, so that a retry of the call gets the same result."""
+        texts = [self._cleaned(scrubber, each.text) for each in said]
+        done = []
+        for each, text in zip(said, texts, strict=True):
+            may_repeat = scrubber.hidden and (each.role or "").casefold() not in USERS
+            done.append(Scrubbed(scrubber.without_repeats(text) if may_repeat else text, text))
+        return done
+
+    def _cleaned(self, scrubber: Scrubber, text: str) -> str:
+        if hash(text) in self._clean:
+            return text
+        cleaned = scrubber.scrub(text)
+        if cleaned == text:
+            if len(self._clean) >= MAX_CLEAN:
+                self._clean.clear()
+            self._clean.add(hash(text))
+        return cleaned
+
+    def _keep(self, key: int, scrubber: Scrubber) -> None:
+        if (other := self._scrubbers.pop(key, scrubber)) is not scrubber:  # of a concurrent call
+            scrubber.hidden |= other.hidden
+        count = sum(len(each.hidden) for each in (*self._scrubbers.values(), scrubber))
+        while count > MAX_FINGERPRINTS and self._scrubbers:
+            count -= len(self._scrubbers.pop(next(iter(self._scrubbers))).hidden)
+        self._scrubbers[key] = scrubber
+
+    async def drafts(self, drafts: Sequence[Draft]) -> list[Draft]:
+        """The drafts, those with `scrub` scrubbed. One of which nothing is left gets REDACTED."""
+        conversations: dict[Hashable, list[int]] = {}
+        for position, draft in enumerate(drafts):
+            if draft.scrub:
+                key = draft.sequence and conversation_of(draft, draft.sequence)
+                conversations.setdefault(key, []).append(position)
+        done = list(drafts)
+        for key, positions in conversations.items():
+            said = [Said(drafts[each].content, drafts[each].who) for each in positions]
+            for position, scrubbed in zip(positions, await self.messages(key, said), strict=True):
+                if scrubbed.text != drafts[position].content:
+                    content = scrubbed.text or REDACTED
+                    done[position] = replace(drafts[position], content=content, is_scrubbed=True)
+        return done
+
+    async def fields(self, value: Any) -> Any:
+        """A JSON value with all its texts scrubbed, as the parts of one note."""
+        texts: list[Said] = []
+        _with_texts(value, lambda text: texts.append(Said(text)))
+        scrubbed = iter(await self.messages(None, texts))
+        return _with_texts(value, lambda text: next(scrubbed).text or (text and REDACTED))
+
+
+def conversation_of(owner: Owned, sequence: str) -> Hashable:
+    """What tells the conversation of a turn from all others."""
+    return owner.agent_id, owner.user_id, sequence
+
+
+def _with_texts(value: Any, convert: Callable[[str], Any]) -> Any:
+    if isinstance(value, str):
+        return convert(value)
+    if isinstance(value, dict):
+        return {name: _with_texts(each, convert) for name, each in value.items()}
+    if isinstance(value, list):
+        return [_with_texts(each, convert) for each in value]
+    return value

@@ -413,6 +413,8 @@ def _body(piece: Piece, file_title: str, extras: Mapping[str, Any]) -> dict[str,
         body["to_project"] = extras["project"]
     if kind := extras.get("type") or ("turn" if piece.is_message else None):
         body.setdefault("type", kind)
+    if piece.is_message and body["type"] != "turn":  # the node scrubs a turn unasked
+        body.setdefault("scrub", True)
     if extras.get("tags") and isinstance(listed := body.get("tags", []), list):
         body["tags"] = [*listed, *(tag for tag in extras["tags"] if tag not in listed)]
     return body

@@ -25,6 +25,7 @@ class ImportArguments:
     date_order: str | None
     header_row: int | None
     share: bool
+    no_scrub: bool
     sync: bool
     yes: bool
     restore: bool
@@ -65,6 +66,8 @@ class ImportArguments:
             fields["from_user"] = self.from_user
         if self.restore:
             fields["restore"] = True
+        if self.no_scrub:
+            fields["scrub"] = False
         return fields
 
     def owner_fields(self) -> dict[str, str]:
@@ -97,4 +100,6 @@ class ImportArguments:
             key.append("restore")
         if self.general:
             key.append("general")
+        if self.no_scrub:
+            key.append("no-scrub")
         return key

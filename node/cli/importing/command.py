@@ -107,6 +107,9 @@ def _checked_encoding(
     help="Let other agents and nodes read a person's own chats too, such as those of ChatGPT.",
 )
 @click.option(
+    "--no-scrub", is_flag=True, help="Keep the credentials and <private> text of chat messages."
+)
+@click.option(
     "--sync", is_flag=True, help="Also delete the memories of removed files and sections."
 )
 @click.option("--yes", is_flag=True, help="With --sync, delete without asking.")

@@ -42,14 +42,23 @@ def read(conversation: dict[str, Any], file: SourceFile) -> Iterator[ReadResult]
     if isinstance(channel, dict) and isinstance(channel.get("name"), str):
         title = channel["name"]
     seen = ({} if _is_notice(each) else _with_embeds(each) for each in conversation["messages"])
-    # Discord names the kind of a channel. In a chat with an assistant, the person may have a name.
+    yield from turns(seen, file, title=title, is_personal=_is_personal(conversation))
+
+
+def _is_personal(conversation: dict[str, Any]) -> bool:
+    """Whether it may be a person's own chat, as opposed to a team's channel."""
+    channel = conversation.get("channel")
     is_direct = isinstance(channel, dict) and str(channel.get("type")).startswith("Direct")
-    has_assistant = any(map(_is_of_assistant, conversation["messages"]))
-    yield from turns(seen, file, title=title, is_personal=is_direct or has_assistant)
+    is_of_matrix = "room_name" in conversation  # its export does not say who is in the room
+    messages = (each for each in conversation["messages"] if isinstance(each, dict))
+    return is_direct or is_of_matrix or any(map(_is_personal_message, messages))
 
 
-def _is_of_assistant(message: Any) -> bool:
-    return isinstance(message, dict) and any(message.get(name) == "assistant" for name in SPEAKER)
+def _is_personal_message(message: dict[str, Any]) -> bool:
+    is_of_assistant = any(message.get(name) == "assistant" for name in SPEAKER)
+    is_of_takeout = "creator" in message  # Google exports all chats of one person
+    is_direct = message.get("type") == "private"  # in Zulip
+    return is_of_assistant or is_of_takeout or is_direct
 
 
 def _with_embeds(message: Any) -> Any:

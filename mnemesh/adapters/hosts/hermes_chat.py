@@ -5,21 +5,26 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Mapping
+from functools import cache
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from mnemesh.adapters.common import turn_of
-from mnemesh.adapters.hosts.hermes_texts import is_compacted, own_words
+from mnemesh.adapters.common import turn_of, warn
+from mnemesh.adapters.hosts.hermes_platforms import DirectChat, is_known_to_be_private
+from mnemesh.adapters.hosts.hermes_texts import is_compacted, is_reaction, own_words
 from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.settings import HermesSettings
 from mnemesh.adapters.hosts.tool_calls import ToolCalls
-from mnemesh.adapters.hosts.tools import FORGET
+from mnemesh.adapters.hosts.tools import ANSWERS, FORGET
 from mnemesh.assistants.forgetting import asks_to_forget
+from mnemesh.client import InvalidArgument
 
 OWNERS_PLATFORMS: Final = ("cli", "tui", "desktop", "acp")
 MACHINES: Final = ("webhook", "msgraph_webhook", "homeassistant", "raft")
 """Platforms whose senders are programs."""
+HANDOFF: Final = "system:handoff"
+"""The sender of the message with which Hermes moves a session from the terminal to a messenger."""
 
 
 class Sender(NamedTuple):
@@ -31,18 +36,36 @@ class Sender(NamedTuple):
 
 def sender_of(about: Mapping[str, Any], settings: HermesSettings) -> Sender | None:
     """Who talks in a session with these details; None if it gets no memory."""
-    platform = about.get("platform")
+    platform = about.get("platform", "")
     is_job = about.get("agent_context", "primary") != "primary" or os.getenv("HERMES_KANBAN_TASK")
-    if is_job or platform in MACHINES:
+    if is_job or platform in MACHINES or about.get("user_id") == HANDOFF:
         return None
     if not about.get("user_id"):
         return Sender(settings.owner) if platform in OWNERS_PLATFORMS else None
     person = f"{platform}:{about['user_id']}"
-    if about.get("chat_type") == "dm" or platform in OWNERS_PLATFORMS:
+    if platform in OWNERS_PLATFORMS or _is_private(platform, about, settings):
         return Sender(person)
     if settings.groups and about.get("chat_id"):
         return Sender(f"{platform}:group:{about['chat_id']}", speaker=person)
     return None
+
+
+def _is_private(platform: str, about: Mapping[str, Any], settings: HermesSettings) -> bool:
+    if about.get("chat_type") != "dm":
+        return False
+    chat = DirectChat(*(str(about.get(name) or "") for name in DirectChat._fields))
+    if platform in settings.private_dms or is_known_to_be_private(platform, chat):
+        return True
+    _warn_of_possible_group(platform)
+    return False
+
+
+@cache
+def _warn_of_possible_group(platform: str) -> None:
+    warn(
+        f"a direct chat on {platform} counts as a group, because other people may read it. The "
+        "setting memory.mnemesh.private_dms lists the platforms where that cannot happen."
+    )
 
 
 class _Turn(msgspec.Struct):
@@ -79,6 +102,8 @@ class Chat:
     def call_tool(self, session: str, name: str, arguments: Mapping[str, Any]) -> str:
         """Raises ClientError."""
         turn = self._current
+        if is_reaction(turn.message):
+            raise InvalidArgument(ANSWERS["no_user"])
         if name == FORGET:
             turn.has_forgotten = True  # even if the call fails, the request names the fact
         calls = ToolCalls(self._memory, self._sender.user_id, session, turn.words, self._may_share)

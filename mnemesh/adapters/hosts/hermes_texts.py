@@ -23,6 +23,7 @@ _OF_HERMES: Final = re.compile(
     r"|\(The user sent a message with no text content\)"
 )
 """The beginning of a report, a reminder, or a skill or file whose end cannot be told."""
+_REACTION: Final = re.compile(r"^reaction:(?:added|removed):\S+$", re.MULTILINE)
 _AFTER_OTHERS_MESSAGES: Final = "\n\n[New message]\n"
 _BEFORE_FILES: Final = re.compile(r"\n\n--- (?:Attached Context|Context Warnings) ---\n")
 
@@ -32,10 +33,15 @@ def own_words(message: str) -> str:
     text = message
     while note := _NOTE.match(text):
         text = text[note.end() :]
-    if _OF_HERMES.match(text):
+    if _OF_HERMES.match(text) or is_reaction(text):
         return ""
     text = _BEFORE_FILES.split(text, maxsplit=1)[0]
     return text.rpartition(_AFTER_OTHERS_MESSAGES)[2].strip()
+
+
+def is_reaction(message: str) -> bool:
+    """Whether a message reports an emoji on Feishu, which comes as a "dm" even from a group."""
+    return _REACTION.search(message) is not None
 
 
 def is_compacted(history: list[str]) -> bool:

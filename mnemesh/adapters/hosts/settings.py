@@ -30,6 +30,8 @@ class HermesSettings(Settings, frozen=True):
     owner: Name = "owner"
     groups: bool = False
     share: bool = False
+    private_dms: list[Name] = []
+    """The platforms on which the operator knows every direct chat to have only one person."""
 
 
 class LiteLLMSettings(Settings, frozen=True):

@@ -61,6 +61,21 @@ async def test_a_chat_keeps_a_persons_words_until_she_has_them_forgotten(port: P
     await trio.to_thread.run_sync(talk)
 
 
+async def test_a_reaction_that_may_be_in_a_group_gets_no_memory(port: Port) -> None:
+    memory = HostMemory(Settings(address=f"unix:{port.path}"), host="hermes", agent="bot")
+    ann = Chat(memory, Sender("ann"), may_share=False)
+
+    def talk() -> None:
+        ann.finish_turn("monday", "I am allergic to walnuts.", "Noted.")
+        assert "walnuts" in begin(ann, "Thumbs up", "friday")
+        assert begin(ann, "reaction:added:THUMBSUP", "friday") == ""
+        with pytest.raises(InvalidArgument, match="no personal memories"):
+            ann.call_tool("friday", RECALL, {"query": "allergy"})
+        memory.close()
+
+    await trio.to_thread.run_sync(talk)
+
+
 async def test_a_refusal_costs_only_a_warning(port: Port, caplog) -> None:
     settings = Settings(address=f"unix:{port.path}", token="made-up")
     memory = HostMemory(settings, host="hermes", agent="bot")

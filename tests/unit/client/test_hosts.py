@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from operator import itemgetter
 from types import SimpleNamespace
 
 import pytest
@@ -23,7 +24,12 @@ HASH = "3f9a0c1be2d4a7f0" + "0" * 48
     ("about", "sender"),
     [
         ({"platform": "cli"}, Sender("owner")),
-        ({"platform": "telegram", "user_id": "1", "chat_type": "dm"}, Sender("telegram:1")),
+        (
+            {"platform": "telegram", "user_id": "1", "chat_type": "dm", "chat_id": "1"},
+            Sender("telegram:1"),
+        ),
+        ({"platform": "telegram", "user_id": "1", "chat_type": "dm"}, None),
+        ({"platform": "discord", "user_id": "system:handoff", "chat_type": "dm"}, None),
         (
             {"platform": "slack", "user_id": "1", "chat_type": "thread", "chat_id": "C"},
             Sender("slack:group:C", "slack:1"),
@@ -40,6 +46,85 @@ def test_a_session_of_hermes_belongs_to_its_sender(about, sender):
     assert sender_of(about, HermesSettings()) == (None if is_group else sender)
 
 
+def direct_chat(platform, user_id, chat_id, chat_name=None):
+    details = {"user_id": user_id, "chat_id": chat_id, "chat_name": chat_name}
+    return {"platform": platform, "chat_type": "dm", **details}
+
+
+@pytest.mark.parametrize(
+    "about",
+    [
+        direct_chat("bluebubbles", "+4711", "iMessage;-;+4711"),
+        direct_chat("dingtalk", "ann", "cid1"),
+        direct_chat("discord", "1", "77", "ann"),
+        direct_chat("email", "ann@example.com", "ann@example.com", "Ann"),
+        direct_chat("feishu", "ann", "oc_1", "oc_1"),
+        direct_chat("line", "U1", "U1"),
+        direct_chat("matrix", "@ann:example.com", "!a:example.com", "Ann and the bot"),
+        direct_chat("mattermost", "ann", "x7"),
+        direct_chat("photon", "+4711", "any;-;+4711"),
+        direct_chat("photon", "+4711", "+4711"),
+        direct_chat("qqbot", "ann", "77"),
+        direct_chat("signal", "+4711", "+4711"),
+        direct_chat("simplex", "4", "4"),
+        direct_chat("slack", "U1", "D1"),
+        direct_chat("sms", "+4711", "+4711"),
+        direct_chat("teams", "ann", "a:1x"),
+        direct_chat("wecom", "ann", "ann"),
+        direct_chat("wecom_callback", "ann", "corp:ann"),
+        direct_chat("weixin", "ann", "ann"),
+        direct_chat("whatsapp", "4711@lid", "4711@lid"),
+        direct_chat("whatsapp", "4711@s.whatsapp.net", "4711@s.whatsapp.net"),
+        direct_chat("whatsapp_cloud", "4711", "4711"),
+        direct_chat("yuanbao", "ann", "direct:ann"),
+    ],
+    ids=itemgetter("platform"),
+)
+def test_a_chat_that_is_known_to_be_private_is_the_persons(about):
+    person = f"{about['platform']}:{about['user_id']}"
+    assert sender_of(about, HermesSettings()) == Sender(person)
+    assert sender_of(about | {"chat_type": "group"}, HermesSettings()) is None
+
+
+@pytest.mark.parametrize(
+    "about",
+    [
+        direct_chat("bluebubbles", "+4711", "chat8230"),
+        direct_chat("dingtalk", "ann", "cid1", "The club"),
+        direct_chat("google_chat", "ann@example.com", "spaces/1"),
+        direct_chat("irc", "ann", "ann"),
+        direct_chat("matrix", "@ann:example.com", "!a:example.com", "!a:example.com"),
+        direct_chat("matrix", "@ann:example.com", "!a:example.com", "#club:example.com"),
+        direct_chat("ntfy", "club", "club"),
+        direct_chat("photon", "+4711", "any;+;chat8230"),
+        direct_chat("relay", "1", "77"),
+        direct_chat("slack", "U1", "G1"),
+        direct_chat("slack", "U1", "C1"),
+        direct_chat("teams", "ann", "19:1x@thread.v2"),
+        direct_chat("telegram", "1", "-1005"),
+        direct_chat("wecom", "ann", "wr1"),
+        direct_chat("whatsapp", "4711@lid", "120363@g.us"),
+        direct_chat("made_up", "ann", "ann"),
+    ],
+    ids=itemgetter("platform"),
+)
+def test_a_dm_that_others_may_read_counts_as_a_group(about):
+    person = f"{about['platform']}:{about['user_id']}"
+    group = f"{about['platform']}:group:{about['chat_id']}"
+    assert sender_of(about, HermesSettings()) is None
+    assert sender_of(about, HermesSettings(groups=True)) == Sender(group, person)
+
+
+def test_an_operator_can_vouch_for_the_dms_of_a_platform(caplog):
+    about = direct_chat("intranet", "ann", "7")
+    assert sender_of(about, HermesSettings(private_dms=["irc"])) is None
+    assert "on intranet" in caplog.text
+    assert "memory.mnemesh.private_dms" in caplog.text
+    vouched = HermesSettings(private_dms=["intranet"])
+    assert sender_of(about, vouched) == Sender("intranet:ann")
+    assert sender_of(about | {"chat_type": "group"}, vouched) is None
+
+
 @pytest.mark.parametrize(
     ("message", "words"),
     [
@@ -48,6 +133,7 @@ def test_a_session_of_hermes_belongs_to_its_sender(about, sender):
         ("[The user sent an image~ Here's what I can see:\nA cat]\n[Look again]\n\nMine", "Mine"),
         ("[The user sent a voice message: /tmp/a.ogg]", ""),
         ("[2 images] My cats", "My cats"),
+        ("reaction:added:THUMBSUP", ""),
         ("Ben: I am vegan\n\n[New message]\nWhat now?", "What now?"),
         ("Read @a.txt\n\n--- Attached Context ---\n\nI am a file", "Read @a.txt"),
         ("[ASYNC DELEGATION COMPLETE — 7]\nI always use tabs", ""),

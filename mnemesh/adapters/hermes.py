@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 import sqlite3
 from contextlib import closing
-from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
 from mnemesh.adapters.common import requires, warn
 from mnemesh.adapters.hosts.hermes_chat import Chat, sender_of
+from mnemesh.adapters.hosts.hermes_config import changes_for_privacy
 from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.settings import HermesSettings, read_settings
 from mnemesh.adapters.hosts.tools import ANSWERS, GUIDANCE, tool_schemas
@@ -22,6 +22,10 @@ with requires("hermes-agent"):
     from hermes_state import SessionDB
 
 HOST: Final = "hermes"
+NOT_PRIVATE: Final = (
+    "a conversation got no memory, because Hermes would show one person's words to another. In its "
+    "config.yaml, {changes}."
+)
 
 
 class MnemeshMemoryProvider(MemoryProvider):
@@ -43,14 +47,18 @@ class MnemeshMemoryProvider(MemoryProvider):
     def initialize(self, session_id: str, **about: Any) -> None:
         """Raises InvalidArgument for a wrong setting, which Hermes logs before it goes on."""
         self._tools = []
-        config = load_config().get("memory") or {}
-        settings = read_settings(config.get("mnemesh"), HermesSettings, "memory.mnemesh")
+        config = load_config()
+        given = (config.get("memory") or {}).get("mnemesh")
+        settings = read_settings(given, HermesSettings, "memory.mnemesh")
         sender = sender_of(about, settings)
         if sender is None:
             return
-        has_own_memory = config.get("memory_enabled") or config.get("user_profile_enabled")
-        if has_own_memory and sender.user_id != settings.owner:
-            _warn_of_own_memory()
+        if changes := changes_for_privacy(config):
+            refusal = NOT_PRIVATE.format(changes=", and ".join(changes))
+            warn(refusal)
+            if show_in_terminal := about.get("warning_callback"):
+                show_in_terminal(f"mnemesh: {refusal}")
+            return
         agent = f"{settings.name or HOST}-{about.get('agent_identity') or 'default'}"
         self._session = session_id
         self._history_file = Path(about["hermes_home"]) / "state.db"
@@ -106,11 +114,3 @@ class MnemeshMemoryProvider(MemoryProvider):
             return []
         texts = (each.get("api_content") or each.get("content") for each in messages)
         return [text for text in texts if isinstance(text, str)]
-
-
-@cache
-def _warn_of_own_memory() -> None:
-    warn(
-        "Hermes' own memory shows what one person says to everyone else. Set "
-        "memory.memory_enabled and memory.user_profile_enabled to false."
-    )

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from mnemesh.adapters.hosts.hermes_chat import Sender, sender_of
+from mnemesh.adapters.hosts.hermes_config import changes_for_privacy
 from mnemesh.adapters.hosts.hermes_texts import own_words
 from mnemesh.adapters.hosts.proxy_requests import ProxyRequest, is_left_out
 from mnemesh.adapters.hosts.proxy_users import MASTER_KEY, user_of
@@ -16,6 +17,7 @@ from mnemesh.adapters.hosts.settings import HermesSettings, LiteLLMSettings, rea
 from mnemesh.assistants.forgetting import asks_to_forget
 from mnemesh.client import InvalidArgument
 from mnemesh.types import ContextPart
+from ops.conformance.hosts import guides
 
 HASH = "3f9a0c1be2d4a7f0" + "0" * 48
 
@@ -123,6 +125,29 @@ def test_an_operator_can_vouch_for_the_dms_of_a_platform(caplog):
     vouched = HermesSettings(private_dms=["intranet"])
     assert sender_of(about, vouched) == Sender("intranet:ann")
     assert sender_of(about | {"chat_type": "group"}, vouched) is None
+
+
+@pytest.mark.parametrize(
+    ("section", "name", "value"),
+    [
+        ("memory", "memory_enabled", True),
+        ("memory", "user_profile_enabled", True),
+        ("agent", "disabled_toolsets", ["browser"]),
+        ("agent", "disabled_toolsets", "session_search"),
+        ("agent", "disabled_toolsets", None),
+        ("skills", "creation_nudge_interval", 15),
+        ("skills", "creation_nudge_interval", None),
+    ],
+)
+def test_a_setting_of_hermes_that_passes_words_on_is_named(section, name, value):
+    config = guides.merged(guides.settings("hermes"), {section: {name: value}})
+    (change,) = changes_for_privacy(config)
+    assert f"{section}.{name}" in change
+
+
+def test_hermes_needs_no_change_after_the_guide_or_without_its_tools_for_skills():
+    assert changes_for_privacy(guides.settings("hermes")) == []
+    assert changes_for_privacy({"agent": {"disabled_toolsets": ["session_search", "skills"]}}) == []
 
 
 @pytest.mark.parametrize(

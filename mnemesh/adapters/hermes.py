@@ -72,8 +72,10 @@ class MnemeshMemoryProvider(MemoryProvider):
     def get_tool_schemas(self) -> list[dict[str, Any]]:
         return self._tools
 
-    def on_session_switch(self, new_session_id: str, **_: Any) -> None:
+    def on_session_switch(self, new_session_id: str, *, reset: bool = False, **_: Any) -> None:
         self._session = new_session_id or self._session
+        if self._chat and reset:
+            self._chat.end_conversation()
 
     def on_turn_start(self, turn_number: int, message: str, **_: Any) -> None:
         if self._chat:
@@ -99,6 +101,8 @@ class MnemeshMemoryProvider(MemoryProvider):
             self._chat.finish_turn(session_id or self._session, user_content, assistant_content)
 
     def shutdown(self) -> None:
+        if self._chat:
+            self._chat.end_conversation()
         if self._memory:
             self._memory.close()
 

@@ -74,6 +74,9 @@ class _Turn(msgspec.Struct):
     words: str = ""
     has_forgotten: bool = False
 
+    def drop_text(self) -> None:
+        self.message = self.words = ""
+
 
 class Chat:
     """Hermes finishes a turn in a thread of its own, perhaps after the next turn has begun."""
@@ -114,12 +117,23 @@ class Chat:
         turns = self._take_turns_up_to(message)
         words = own_words(message)
         said = [*filter(None, dict.fromkeys([*(turn.words for turn in turns), words]))]
+        for turn in turns:
+            turn.drop_text()
         if not said or any(turn.has_forgotten for turn in turns) or any(map(asks_to_forget, said)):
             return
         messages = [turn_of("user", each, self._sender.speaker) for each in said]
         if words:
             messages.append(turn_of("assistant", answer))
         self._memory.store(self._sender.user_id, session, messages)
+
+    def end_conversation(self) -> None:
+        """Drop the messages that got no answer.
+
+        Their turns stay, since one in which the model has forgotten may still be finished.
+        """
+        with self._lock:
+            for turn in self._unfinished:
+                turn.drop_text()
 
     def _take_turns_up_to(self, message: str) -> list[_Turn]:
         with self._lock:

@@ -12,6 +12,7 @@ from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.settings import Settings
 from mnemesh.adapters.hosts.tools import FORGET, RECALL, REMEMBER
 from mnemesh.client import InvalidArgument
+from ops.conformance.hosts.kept_texts import kept_text
 from tests.support.port import Port, port
 from tests.support.services import edge
 
@@ -71,6 +72,23 @@ async def test_a_reaction_that_may_be_in_a_group_gets_no_memory(port: Port) -> N
         assert begin(ann, "reaction:added:THUMBSUP", "friday") == ""
         with pytest.raises(InvalidArgument, match="no personal memories"):
             ann.call_tool("friday", RECALL, {"query": "allergy"})
+        memory.close()
+
+    await trio.to_thread.run_sync(talk)
+
+
+async def test_a_chat_keeps_a_message_only_until_its_answer_or_the_end(port: Port) -> None:
+    memory = HostMemory(Settings(address=f"unix:{port.path}"), host="hermes", agent="bot")
+    ann = Chat(memory, Sender("ann"), may_share=False)
+
+    def talk() -> None:
+        begin(ann, "I am allergic to walnuts.")
+        assert "walnuts" in kept_text(ann)
+        ann.finish_turn("monday", "I am allergic to walnuts.", "No walnuts, then.")
+        assert "walnuts" not in kept_text(ann)
+        assert "walnuts" in begin(ann, "I live at 9 Kiln Row.", "friday")  # which gets no answer
+        ann.end_conversation()
+        assert not re.search("walnuts|Kiln", kept_text(ann))
         memory.close()
 
     await trio.to_thread.run_sync(talk)

@@ -10,11 +10,12 @@ import asyncio
 from collections.abc import AsyncIterator, Mapping
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 from uuid import uuid4
 
 from mnemesh.adapters.common import in_thread, requires, turn_of, warn
-from mnemesh.adapters.hosts.memory import HostMemory
+from mnemesh.adapters.hosts.memory import HostMemory, PromptContext
+from mnemesh.adapters.hosts.proxy_exchanges import Chain, Chains, Exchange, OpenExchanges
 from mnemesh.adapters.hosts.proxy_requests import CHAT_HEADER, ProxyRequest, is_left_out
 from mnemesh.adapters.hosts.proxy_users import user_of
 from mnemesh.adapters.hosts.settings import LiteLLMSettings, read_settings
@@ -24,17 +25,15 @@ with requires("litellm"):
     import litellm
     from litellm.integrations.custom_logger import CustomLogger
 
-K = TypeVar("K")
-V = TypeVar("V")
-
 HOST: Final = "litellm"
 MARK: Final = "mnemesh_exchange"
 """The field of a call's metadata by which its answer finds its request."""
 CONTEXT_S: Final = 4.0
 """The longest wait for a context, even if the node is only slow."""
-MAX_OPEN_EXCHANGES: Final = 10_000
-MAX_CHAINS: Final = 2_000
-MAX_CHAIN_TEXTS: Final = 60
+ANSWER_S: Final = 1_800.0
+"""How long a person's message is kept for an answer that does not come."""
+AFTER_STREAM_S: Final = 60.0
+"""The same after the end of a stream, which LiteLLM logs a little later or not at all."""
 REDACTED: Final = "redacted-by-litellm"
 """What a callback gets in place of an answer, with `turn_off_message_logging`."""
 CALLS_FOR_CLIENT: Final = (
@@ -59,20 +58,6 @@ APIS: Final = {
 }
 
 
-class _Exchange(NamedTuple):
-    """A request that waits for its answer."""
-
-    user_id: str
-    session: str
-    words: str
-    """The person's message, unless an earlier step of a tool loop has stored it."""
-    may_be_chained: bool
-    """Whether the next step may name the response instead of repeating the conversation."""
-    chain: str | None
-    texts: list[str]
-    """What the model has got, including contexts."""
-
-
 class MnemeshCallback(CustomLogger):
     """Adds a context before a call, and stores the exchange once the model has answered."""
 
@@ -80,9 +65,8 @@ class MnemeshCallback(CustomLogger):
         super().__init__()
         self._prefixes = settings.keys
         self._memory = HostMemory(settings, host=HOST, agent=settings.name or HOST)
-        self._open: dict[str, _Exchange] = {}
-        self._chains: dict[tuple[str, str], list[str]] = {}
-        """The texts that a provider keeps, by user and by the id of a response or conversation."""
+        self._open = OpenExchanges()
+        self._chains = Chains()
 
     async def async_pre_call_hook(
         self, user_api_key_dict: Any, cache: Any, data: dict[str, Any], call_type: str
@@ -107,45 +91,49 @@ class MnemeshCallback(CustomLogger):
         if request.is_task:
             return
         session = str(chat_id or f"chats of {datetime.now(UTC).date()}")
-        chain = _conversation_id(data)
-        kept = self._chains.get((user_id, chain or data.get("previous_response_id") or ""), [])
-        texts = [*kept, *request.history]
+        conversation_id = _conversation_id(data)
+        earlier = self._chains.get(
+            user_id, conversation_id or data.get("previous_response_id") or ""
+        )
+        context = PromptContext()
         if request.has_prompt:
-            context = await self._context(user_id, session, request, texts, own_turns=not chat_id)
-            if context:
-                data[api.conversation] = request.with_context(context, part_type=api.text_part)
-                texts.append(context)
-        may_be_chained = api.conversation == "input" and data.get("store") is not False
-        words = request.words if request.is_first_step or not may_be_chained else ""
+            context = await self._context(user_id, session, request, earlier, own_turns=not chat_id)
+        if context.text:
+            data[api.conversation] = request.with_context(context.text, part_type=api.text_part)
         if request.has_prompt and not request.words:
             return  # a picture alone
-        kept_texts = texts[-MAX_CHAIN_TEXTS:] if may_be_chained else []
-        exchange = _Exchange(user_id, session, words, may_be_chained, chain, kept_texts)
+        may_be_chained = api.conversation == "input" and data.get("store") is not False
+        is_stored_already = may_be_chained and not request.is_first_step
+        words = "" if is_stored_already or _is_unlogged(data) else request.words
+        chain = (*earlier, [*context.keys])
+        exchange = Exchange(user_id, session, words, may_be_chained, conversation_id, chain)
         mark = uuid4().hex  # not the call's id, which a caller can choose
         data.setdefault(api.metadata, {})[MARK] = mark
-        _put_bounded(self._open, mark, exchange, MAX_OPEN_EXCHANGES)
+        self._open.keep(mark, exchange, ANSWER_S)
 
     async def _context(
-        self, user_id: str, session: str, request: ProxyRequest, texts: list[str], own_turns: bool
-    ) -> str:
-        ask = partial(self._memory.context, history=texts, own_turns=own_turns)
+        self, user_id: str, session: str, request: ProxyRequest, earlier: Chain, own_turns: bool
+    ) -> PromptContext:
+        given = {key for keys in earlier for key in keys}
+        ask = partial(
+            self._memory.context, history=request.history, own_turns=own_turns, given=given
+        )
         running = in_thread(partial(ask, user_id, session, request.words))
         try:
             return await asyncio.wait_for(asyncio.wrap_future(running), CONTEXT_S)
         except TimeoutError:
             warn(f"a prompt got no context, because the node took more than {CONTEXT_S:.0f} s")
-            return ""
+            return PromptContext()
 
     async def async_log_success_event(
         self, kwargs: dict[str, Any], response_obj: Any, start_time: Any, end_time: Any
     ) -> None:
-        exchange = self._open.pop(_mark_of(kwargs.get("litellm_params") or {}), None)
+        exchange = self._open.pop(_mark_of(kwargs.get("litellm_params") or {}))
         if exchange is None:
             return
         response = getattr(response_obj, "response", response_obj)  # of a stream's last event
         answer, is_final = _answer_of(response)
         if exchange.may_be_chained:
-            exchange.texts.append(answer)
             self._note_chain(exchange, response)
         turns = []
         if exchange.words and (is_final or exchange.may_be_chained):
@@ -154,29 +142,35 @@ class MnemeshCallback(CustomLogger):
             turns.append(turn_of("assistant", answer))
         if turns:
             store = partial(self._memory.store, exchange.user_id, exchange.session, turns)
-            await asyncio.wrap_future(in_thread(store))
+            ids = await asyncio.wrap_future(in_thread(store))
+            exchange.chain[-1].extend(ids)
 
     async def async_post_call_streaming_iterator_hook(
         self, user_api_key_dict: Any, response: Any, request_data: dict[str, Any]
     ) -> AsyncIterator[Any]:
         """LiteLLM encrypts a stream's id on its way out, and logs the plain one."""
-        exchange = self._open.get(_mark_of(request_data))
-        async for event in response:
-            yield event
-            if exchange and exchange.may_be_chained and hasattr(event, "response"):
-                self._note_chain(exchange, event.response)
+        mark = _mark_of(request_data)
+        exchange = self._open.get(mark)
+        try:
+            async for event in response:
+                yield event
+                if exchange and exchange.may_be_chained and hasattr(event, "response"):
+                    self._note_chain(exchange, event.response)
+        finally:
+            if unlogged := self._open.get(mark):
+                self._open.keep(mark, unlogged, AFTER_STREAM_S)
 
     async def async_post_call_failure_hook(
         self, request_data: dict[str, Any], *_: Any, **__: Any
     ) -> None:
-        self._open.pop(_mark_of(request_data), None)
+        self._open.pop(_mark_of(request_data))
 
-    def _note_chain(self, exchange: _Exchange, response: Any) -> None:
+    def _note_chain(self, exchange: Exchange, response: Any) -> None:
         name = (
             response.get("id") if isinstance(response, Mapping) else getattr(response, "id", None)
         )
-        if name := exchange.chain or name:
-            _put_bounded(self._chains, (exchange.user_id, name), exchange.texts, MAX_CHAINS)
+        if name := exchange.conversation_id or name:
+            self._chains.put(exchange.user_id, name, exchange.chain)
 
 
 def _mark_of(fields: Mapping[str, Any]) -> str:
@@ -189,6 +183,11 @@ def _mark_of(fields: Mapping[str, Any]) -> str:
 
 def _headers(data: Mapping[str, Any]) -> Mapping[str, str]:
     return (data.get("proxy_server_request") or {}).get("headers") or {}
+
+
+def _is_unlogged(data: Mapping[str, Any]) -> bool:
+    """Whether LiteLLM will tell no callback of the answer."""
+    return data.get("no-log") is True and not litellm.global_disable_no_log_param
 
 
 def _conversation_id(data: Mapping[str, Any]) -> str | None:
@@ -211,14 +210,6 @@ def _answer_of(response: Any) -> tuple[str, bool]:
     contents = ({"role": "assistant", "content": each.get("content") or ""} for each in messages)
     texts = (part["content"] for content in contents for part in plain_messages(content))
     return "\n\n".join(texts), is_final
-
-
-def _put_bounded(entries: dict[K, V], key: K, value: V, limit: int) -> None:
-    """Add an entry, and drop the oldest beyond the limit."""
-    entries.pop(key, None)
-    entries[key] = value
-    if len(entries) > limit:
-        del entries[next(iter(entries))]
 
 
 memory = MnemeshCallback(

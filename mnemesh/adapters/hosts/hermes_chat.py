@@ -98,9 +98,10 @@ class Chat:
         words = self._current.words = own_words(message)
         if not words:
             return ""
-        return self._memory.context(
+        context = self._memory.context(
             self._sender.user_id, session, words, history=history, own_turns=is_compacted(history)
         )
+        return context.text
 
     def call_tool(self, session: str, name: str, arguments: Mapping[str, Any]) -> str:
         """Raises ClientError."""

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from mnemesh.adapters.common import query_of, session_key, warn
 from mnemesh.adapters.hosts.repeats import keys_of_known_parts
@@ -20,6 +20,12 @@ NO_AGENT: Final = (
     "another project; on the node, run `mnemesh agent add {agent} --project {project} --memory "
     "shared`, or change the setting `name`"
 )
+
+
+class PromptContext(NamedTuple):
+    text: str = ""
+    keys: Sequence[str] = ()
+    """Those of its parts, including the ones that it leaves out because the model has them."""
 
 
 class HostMemory:
@@ -66,11 +72,21 @@ class HostMemory:
             raise InvalidArgument(text) from error
 
     def context(
-        self, user_id: str, session: str, prompt: str, *, history: Sequence[str], own_turns: bool
-    ) -> str:
-        """The context for a prompt, without what the model has in the texts of its `history`."""
+        self,
+        user_id: str,
+        session: str,
+        prompt: str,
+        *,
+        history: Sequence[str],
+        own_turns: bool,
+        given: Collection[str] = (),
+    ) -> PromptContext:
+        """The context for a prompt, without what the model has already.
 
-        def read(user: BlockingClient) -> str:
+        It has the texts of its `history`, and the parts and turns whose keys and ids are `given`.
+        """
+
+        def read(user: BlockingClient) -> PromptContext:
             ask = partial(
                 user.context,
                 query_of(prompt),
@@ -79,28 +95,34 @@ class HostMemory:
                 own_turns=own_turns,
             )
             found = ask()
-            known = keys_of_known_parts(found.parts, history)
+            known = keys_of_known_parts(found.parts, history, given)
             if len(known) == len(found.parts):
-                return ""
-            return ask(exclude=known).text if known else found.text
+                return PromptContext("", known)
+            if known:
+                found = ask(exclude=known)
+            return PromptContext(found.text, [*known, *(x.key for x in found.parts if x.key)])
 
         try:
             return self.call(user_id, read)
         except ClientError as error:
             warn(f"a prompt got no context ({error})")
-            return ""
+            return PromptContext()
 
-    def store(self, user_id: str, session: str, turns: Sequence[dict[str, str]]) -> None:
-        """Add turns to a session, without credentials and private text."""
+    def store(self, user_id: str, session: str, turns: Sequence[dict[str, str]]) -> list[str]:
+        """Add turns to a session, without credentials and private text. Returns their ids."""
 
-        def append(user: BlockingClient) -> None:
+        def append(user: BlockingClient) -> list[str]:
             key = session_key(session)
-            user.append_turns(key, turns, only_new=True, scrub=True, visibility=self.visibility)
+            stored = user.append_turns(
+                key, turns, only_new=True, scrub=True, visibility=self.visibility
+            )
+            return stored.ids
 
         try:
-            self.call(user_id, append)
+            return self.call(user_id, append)
         except ClientError as error:
             warn(f"an exchange was not stored ({error})")
+            return []
 
     def close(self) -> None:
         self._node.close()

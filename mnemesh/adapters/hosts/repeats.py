@@ -6,7 +6,7 @@ it drops from its history.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -18,10 +18,15 @@ DISTINCT_CHARS: Final = 40
 """A shorter text, such as "the blue one", can occur inside another by chance."""
 
 
-def keys_of_known_parts(parts: Sequence[ContextPart], history: Sequence[str]) -> list[str]:
-    """The keys to `exclude`, given all texts of the conversation that the model gets."""
+def keys_of_known_parts(
+    parts: Sequence[ContextPart], history: Sequence[str], given: Collection[str] = ()
+) -> list[str]:
+    """The keys to `exclude`, for the texts of the conversation that the model gets.
+
+    `given` has the keys of parts and the ids of turns that it gets besides those texts.
+    """
     known = _History(history)
-    new = [part for part in parts if not known.has(part)]
+    new = [part for part in parts if not known.has(part) and not _is_among(part, given)]
     # "Yes" may be in the history as the answer to another question.
     needs_short_answers = any(part.content.rstrip().endswith("?") for part in new)
     return [
@@ -44,6 +49,11 @@ class _History:
         if _is_short(text):
             return not self._lines.isdisjoint((text, f"- {text}", f"- {labelled}"))
         return all(piece.strip() in self._all for piece in text.split(GAP))
+
+
+def _is_among(part: ContextPart, given: Collection[str]) -> bool:
+    has_mark = part.outdated or part.conflicts_with  # which the turn itself lacks
+    return part.key in given or (part.id in given and not has_mark)
 
 
 def _is_short(text: str) -> bool:

@@ -7,6 +7,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from itertools import count, product
+from pathlib import Path
 from typing import Any, Final
 
 import httpx
@@ -14,7 +15,7 @@ import httpx
 from ops.conformance.assistants.replies import Call, Json, Reply
 from ops.conformance.assistants.suite import Result
 from ops.conformance.assistants.waiting import DEADLINE_S, Stuck, wait_until
-from ops.conformance.hosts import guides
+from ops.conformance.hosts import guides, kept_texts
 from ops.conformance.hosts.machine import Machine, Stored, faults, stop
 from ops.conformance.hosts.model import Script
 
@@ -31,6 +32,21 @@ async def check(request, api_key):
     return UserAPIKeyAuth(api_key=api_key, key_alias=api_key.removeprefix("sk-"))
 """
 """Virtual keys need a database and a download of its engine. This hook of LiteLLM needs neither."""
+WITNESS: Final = """\
+from pathlib import Path
+
+from litellm.integrations.custom_logger import CustomLogger
+from mnemesh.adapters.litellm import memory
+
+
+class Witness(CustomLogger):
+    async def async_pre_call_hook(self, *_, **__):
+        Path("kept.txt").write_text(kept_text(memory))
+
+
+witness = Witness()
+"""
+"""A second callback, which at each request writes down what the first has in RAM."""
 
 
 class Proxy:
@@ -121,7 +137,7 @@ def two_people(machine: Machine) -> Iterator[Result]:
     proxy.ask("ann", "I am allergic to walnuts.", stored_for="master:ann")
     proxy.ask("ben", "I live in Tromsø.", stored_for="master:ben")
     machine.shell("mnemesh down && mnemesh up --detach")
-    proxy.restart({})
+    proxy.restart(_with_witness(machine))
     yield from _in_each_api(proxy)
     yield from _in_conversations(proxy)
     yield from _without_a_person(proxy)
@@ -130,6 +146,7 @@ def two_people(machine: Machine) -> Iterator[Result]:
         "exactly the people's exchanges are stored",
         machine.differences("litellm", proxy.expected),
     )
+    yield from _in_ram(proxy)
     yield "the guide's command erases Ann", machine.erase(guides.erasure("litellm"))
     asked = proxy.ask("ann", "Am I allergic to anything?")
     yield "her next prompt has nothing of hers", faults(asked.text, lacks=("mnemesh-context",))
@@ -217,6 +234,28 @@ def _without_a_node(proxy: Proxy) -> Iterator[Result]:
     wait_until(lambda: log.read_text().count("was not stored") == 2, "a warning for each exchange")
     proxy.machine.shell("mnemesh up --detach")
     proxy.ask("ben", "Are you back?", stored_for="master:ben")
+
+
+def _with_witness(machine: Machine) -> Json:
+    """Write the module of the witness, and return the settings that load it."""
+    source = Path(kept_texts.__file__).read_text("utf-8") + WITNESS
+    (machine.sandbox.home / "witness.py").write_text(source)
+    callbacks = guides.settings("litellm")["litellm_settings"]["callbacks"]
+    return {"litellm_settings": {"callbacks": [*callbacks, "witness.witness"]}}
+
+
+def _in_ram(proxy: Proxy) -> Iterator[Result]:
+    kept = proxy.machine.sandbox.home / "kept.txt"
+    proxy.ask("ann", "Is a persimmon ripe when it is soft?")
+    found = faults(kept.read_text(), has=("persimmon",))
+    yield "the callback keeps a message while the model answers", found
+    unlogged: Json = {"no-log": True}
+    proxy.ask("ann", "And a quince?", **unlogged)
+    proxy.ask("ann", "And a medlar?", stored_for="master:ann")
+    proxy.ask(None, "Nobody asks about fruit")
+    said = ("persimmon", "quince", "medlar", "picnic", "weather", "coat", "This is answer")
+    found = faults(kept.read_text(), lacks=(*said, "walnuts", "Tromsø"))
+    yield "afterwards it keeps no message, answer or context", found
 
 
 def _with_several_keys(proxy: Proxy) -> Iterator[Result]:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import re
+from functools import partial
 
 import pytest
 import trio
 
+from mnemesh.adapters.common import turn_of
 from mnemesh.adapters.hosts.hermes_chat import Chat, Sender
 from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.settings import Settings
@@ -89,6 +91,24 @@ async def test_a_chat_keeps_a_message_only_until_its_answer_or_the_end(port: Por
         assert "walnuts" in begin(ann, "I live at 9 Kiln Row.", "friday")  # which gets no answer
         ann.end_conversation()
         assert not re.search("walnuts|Kiln", kept_text(ann))
+        memory.close()
+
+    await trio.to_thread.run_sync(talk)
+
+
+async def test_keys_and_ids_keep_a_context_from_repeating_a_chain(port: Port) -> None:
+    memory = HostMemory(Settings(address=f"unix:{port.path}"), host="litellm", agent="bot")
+    ask = partial(memory.context, "ann", "friday", "Suggest a dessert", history=[], own_turns=True)
+
+    def talk() -> None:
+        memory.store("ann", "monday", [turn_of("user", "I am allergic to walnuts.")])
+        first = ask()
+        assert "walnuts" in first.text
+        ids = memory.store("ann", "friday", [turn_of("user", "My favourite dessert is sorbet.")])
+        second = ask(given=first.keys)
+        assert "sorbet" in second.text
+        assert "walnuts" not in second.text
+        assert ask(given=[*first.keys, *ids]).text == ""
         memory.close()
 
     await trio.to_thread.run_sync(talk)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from operator import itemgetter
 from types import SimpleNamespace
 
@@ -10,6 +11,7 @@ import pytest
 from mnemesh.adapters.hosts.hermes_chat import Sender, sender_of
 from mnemesh.adapters.hosts.hermes_config import changes_for_privacy
 from mnemesh.adapters.hosts.hermes_texts import own_words
+from mnemesh.adapters.hosts.proxy_exchanges import Chains, Exchange, OpenExchanges
 from mnemesh.adapters.hosts.proxy_requests import ProxyRequest, is_left_out
 from mnemesh.adapters.hosts.proxy_users import MASTER_KEY, user_of
 from mnemesh.adapters.hosts.repeats import keys_of_known_parts
@@ -18,6 +20,7 @@ from mnemesh.assistants.forgetting import asks_to_forget
 from mnemesh.client import InvalidArgument
 from mnemesh.types import ContextPart
 from ops.conformance.hosts import guides
+from ops.conformance.hosts.kept_texts import kept_text
 
 HASH = "3f9a0c1be2d4a7f0" + "0" * 48
 
@@ -267,7 +270,7 @@ def test_a_context_goes_to_the_persons_message_and_not_to_a_tools_result():
 def part(content, **fields):
     absent = dict.fromkeys(("id", "created_at", "score"))
     return ContextPart(
-        section="memories", content=content, label="user", key=content, **absent, **fields
+        section="memories", content=content, label="user", key=content, **absent | fields
     )
 
 
@@ -278,6 +281,37 @@ def test_parts_that_the_history_has_are_excluded():
     ]
     parts = [part("I am vegan."), part(long), part("vegan"), part("I am vegan.", outdated=[1])]
     assert keys_of_known_parts(parts, history) == ["I am vegan.", long]
+
+
+def test_parts_that_a_provider_keeps_are_excluded_by_key_or_id():
+    parts = [part("given"), part("said", id="1"), part("ended", id="2", outdated=[1]), part("new")]
+    assert keys_of_known_parts(parts, [], {"given", "1", "2"}) == ["given", "said"]
+
+
+def exchange_about(words):
+    return Exchange("ann", "monday", words, False, None, ([],))
+
+
+def test_a_message_is_kept_until_its_answer_or_its_time_without_a_further_request():
+    async def wait_for_answers():
+        exchanges = OpenExchanges()
+        for mark, words in (("1", "answered"), ("2", "abandoned"), ("3", "streaming")):
+            exchanges.keep(mark, exchange_about(words), 3_600)
+        assert exchanges.pop("1").words == "answered"
+        exchanges.keep("2", exchanges.get("2"), 0)
+        await asyncio.sleep(0.001)  # the loop runs its timers in order
+        return kept_text(exchanges)
+
+    kept = asyncio.run(wait_for_answers())
+    assert [each in kept for each in ("answered", "abandoned", "streaming")] == [False, False, True]
+
+
+def test_a_chain_belongs_to_its_user_without_naming_her():
+    chains = Chains()
+    chains.put("ann@example.com", "resp_1", (["key"],))
+    assert chains.get("ann@example.com", "resp_1") == (["key"],)
+    assert chains.get("ben@example.com", "resp_1") == ()
+    assert "example.com" not in kept_text(chains)
 
 
 def test_a_short_answer_stays_with_a_question_that_the_history_lacks():

@@ -10,8 +10,26 @@ export interface Settings {
   owner?: string;
   groups?: boolean;
   share?: boolean;
+  private_dms?: string[];
   visibility?: "private" | "global";
   max_tokens?: number;
+}
+
+/** Which chats share a session. */
+export interface Routing {
+  scope?: string;
+  dmScope?: string;
+  groupScope?: string;
+}
+
+/** The settings in openclaw.json that decide who can read a conversation. */
+export interface Config {
+  session?: Routing;
+  bindings?: { agentId?: string; session?: Routing }[];
+  agents?: { defaults?: { startupContext?: { enabled?: boolean } } };
+  hooks?: { internal?: { enabled?: boolean; entries?: Record<string, { enabled?: boolean }> } };
+  plugins?: { slots?: { memory?: string } };
+  tools?: { sessions?: { visibility?: string } };
 }
 
 export interface Message {
@@ -54,7 +72,9 @@ export interface Tool {
 }
 
 export interface PluginApi {
-  config: { session?: { dmScope?: string; scope?: string } };
+  /** As it was when the plugin was loaded. */
+  config: Config;
+  runtime?: { config: { current(): Config } };
   pluginConfig?: Settings;
   logger: { warn(text: string): void };
   on(hook: "before_prompt_build", handler: (event: PromptEvent, details: RunDetails) => Promise<object | undefined>): void;

@@ -2,13 +2,11 @@
 import { GUIDANCE, TOOLS, TOOLS_WITH_SHARING } from "../generated/hosts.js";
 import type { PluginApi, Tool } from "./host.js";
 import { Run } from "./run.js";
-import { isFromPerson, isLeftOut, senderOf } from "./senders.js";
+import { changesForPrivacy, isLeftOut, senderOf } from "./senders.js";
 import { Team } from "./team.js";
 import { ToolCalls } from "./tool-calls.js";
 
-const SHARED_SESSION =
-  "mnemesh: a message got no memory, because OpenClaw keeps everyone's direct messages in one session. " +
-  "Run `openclaw config set session.dmScope per-channel-peer`.";
+const NOT_PRIVATE = "mnemesh: a message got no memory, because other people could read it. In openclaw.json,";
 
 /**
  * The person's run that is under way in each session. OpenClaw may load this module once for the hooks and once more
@@ -19,16 +17,17 @@ const runs: Map<string, Run> = ((globalThis as any)[Symbol.for("mnemesh.openclaw
 function register(api: PluginApi): void {
   const settings = api.pluginConfig ?? {};
   const team = new Team(settings, (text) => api.logger.warn(text));
-  const isMainShared = (api.config.session?.dmScope ?? "main") === "main";
   const schemas = settings.share ? TOOLS_WITH_SHARING : TOOLS;
 
   api.on("before_prompt_build", async (event, details) => {
     const { sessionKey = "" } = details;
     runs.delete(sessionKey);
     if (isLeftOut(sessionKey, settings)) return undefined;
-    const sender = senderOf(details, settings, isMainShared);
-    if (!sender) {
-      if (isMainShared && isFromPerson(details)) api.logger.warn(SHARED_SESSION);
+    const config = api.runtime?.config.current() ?? api.config; // OpenClaw applies a new routing without a restart
+    const changes = changesForPrivacy(details, settings, config);
+    if (changes.length) api.logger.warn(`${NOT_PRIVATE} ${changes.join(", and ")}.`);
+    const sender = senderOf(details, settings);
+    if (!sender || changes.length) {
       return { appendSystemContext: GUIDANCE }; // a system prompt that changes would empty the prompt cache
     }
     const run = new Run(sender, event, details);

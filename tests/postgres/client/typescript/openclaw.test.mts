@@ -8,12 +8,23 @@ import plugin from "./node_modules/mnemesh/dist/openclaw/plugin.js";
 
 const ANN = { sessionKey: "agent:main:telegram:direct:1", channel: "telegram", senderId: "1" };
 
-function gateway(project: string, dmScope = "per-channel-peer") {
+const OWNER = { sessionKey: "agent:main:main" };
+const OF_GUIDE = {
+  plugins: { slots: { memory: "none" } },
+  hooks: { internal: { entries: { "session-memory": { enabled: false } } } },
+  agents: { defaults: { startupContext: { enabled: false } } },
+  session: { dmScope: "per-channel-peer" },
+  tools: { sessions: { visibility: "tree" } },
+};
+
+function gateway(project: string, settings = {}) {
+  let config: object = OF_GUIDE;
   const hooks: Record<string, Function> = {};
   const warnings: string[] = [];
   plugin.register({
-    config: { session: { dmScope } },
-    pluginConfig: { project, name: project },
+    config,
+    runtime: { config: { current: () => config } },
+    pluginConfig: { project, name: project, ...settings },
     logger: { warn: (text) => warnings.push(text) },
     on: (name: string, hook: Function) => void (hooks[name] = hook),
     registerTool() {},
@@ -32,7 +43,11 @@ function gateway(project: string, dmScope = "per-channel-peer") {
     const { memories } = await agent.api.list({ all_users: true });
     return memories.map((each) => `${each.user_id} ${each.content}`).sort();
   }
-  return { say, stored, warnings };
+  /** Changes the guide's settings while the gateway runs. */
+  function configure(changes: object) {
+    config = { ...OF_GUIDE, ...changes };
+  }
+  return { say, stored, configure, warnings };
 }
 
 test("only a person's words are stored, including those that come during the run", async () => {
@@ -44,6 +59,7 @@ test("only a person's words are stored, including those that come during the run
     { ...ANN, inputProvenance: { kind: "inter_session" } },
     { ...ANN, sessionKey: "agent:main:telegram:group:-5", chatId: "-5" },
     { ...ANN, sessionKey: "agent:main:main" },
+    { ...ANN, sessionKey: "global" },
     { sessionKey: ANN.sessionKey, channel: "webchat" },
     { sessionKey: "agent:main:dashboard:incognito-1" },
     { sessionKey: "agent:main:openai-user:visitor" },
@@ -63,12 +79,49 @@ test("files, queues and OpenClaw's own prompts are not the person's words", asyn
   assert.deepEqual(await stored(), said.map((each) => `telegram:1 ${each}`));
 });
 
-test("a session that everyone shares gets no memory, and a warning names the setting", async () => {
-  const { say, stored, warnings } = gateway("shared-claw", "main");
-  await say({ ...ANN, sessionKey: "agent:main:main" }, "I am vegan.");
-  await say({ sessionKey: "agent:main:main" }, "I own this bot.");
-  assert.deepEqual(await stored(), []);
-  assert.match(warnings[0]!, /session\.dmScope/);
+test("a setting that lets others read along stops the memory, and a warning names it", async () => {
+  const { say, stored, configure, warnings } = gateway("shared-claw");
+  await say(ANN, "I am vegan.");
+  await say(OWNER, "I drink oolong.");
+  const before = await stored();
+  const unsafe = {
+    "session.dmScope": { session: {} },
+    "session.groupScope": { session: { ...OF_GUIDE.session, groupScope: "main" } },
+    "session.scope": { session: { ...OF_GUIDE.session, scope: "global" } },
+    "bindings[0].session.dmScope": { bindings: [{ agentId: "Main", session: { dmScope: "main" } }] },
+    "bindings[1].session.groupScope": { bindings: [{ agentId: "main" }, { session: { groupScope: "main" } }] },
+    "plugins.slots.memory": { plugins: {} },
+    "hooks.internal.entries.session-memory.enabled": { hooks: { internal: { enabled: true } } },
+    "agents.defaults.startupContext.enabled": { agents: {} },
+    "tools.sessions.visibility": { tools: { sessions: { visibility: "agent" } } },
+  };
+  for (const [setting, changes] of Object.entries(unsafe)) {
+    configure(changes);
+    for (const details of [ANN, OWNER, { sessionKey: "agent:main:dashboard:1" }]) {
+      assert.equal(await say(details, "What do I eat and drink?"), undefined, setting);
+      assert.ok(warnings.pop()?.includes(`openclaw.json, set ${setting} to`), setting);
+    }
+  }
+  assert.deepEqual(await stored(), before);
+  configure({ bindings: [{ agentId: "club", session: { groupScope: "main" } }] });
+  assert.match(await say(OWNER, "What do I drink?"), /oolong/);
+  configure({ ...unsafe["session.groupScope"], tools: { sessions: { visibility: "self" } } });
+  assert.match(await say(ANN, "What do I eat?"), /vegan/);
+  assert.equal(await say(OWNER, "What do I drink?"), undefined);
+});
+
+test("a direct chat is the person's only on a channel where it is known to be private", async () => {
+  const { say, stored, warnings } = gateway("direct-claw", { private_dms: ["intranet"], groups: true });
+  const on = (channel: string) => ({ sessionKey: `agent:main:${channel}:direct:1`, channel, senderId: "1" });
+  for (const channel of ["imessage", "googlechat", "irc", "a2a", "made-up"]) {
+    await say(on(channel), "I am vegan.");
+    assert.ok(warnings.pop()?.includes(`add ${channel} to the plugin's setting private_dms`), channel);
+  }
+  await say(on("slack"), "I am vegan.");
+  await say(on("intranet"), "I am vegan.");
+  await say({ ...on("intranet"), sessionKey: "agent:main:intranet:group:dm:7", chatId: "dm:7" }, "We are vegan.");
+  const said = (await stored()).filter((each) => each.endsWith("vegan."));
+  assert.deepEqual(said, ["intranet:1 I am vegan.", "intranet:group:dm:7 We are vegan.", "slack:1 I am vegan."]);
 });
 
 test("the guard gives up on a silent node, and tries again once it answers", async () => {

@@ -35,7 +35,7 @@ export interface Config {
 export interface Message {
   role: string;
   content?: string | { type: string; text?: string }[];
-  timestamp?: number | string;
+  timestamp?: number | string | undefined;
   idempotencyKey?: string;
   stopReason?: string;
 }

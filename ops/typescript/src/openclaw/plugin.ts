@@ -32,7 +32,7 @@ function register(api: PluginApi): void {
     }
     const run = new Run(sender, event, details);
     runs.set(sessionKey, run);
-    return { appendSystemContext: GUIDANCE, prependContext: await run.context(team, settings) };
+    return { appendSystemContext: GUIDANCE, prependContext: await run.context(team, settings, event) };
   });
 
   api.on("agent_end", async (event, { sessionKey = "", runId }) => {

@@ -1,6 +1,7 @@
-// One run that answers a person: its context, and the turns that it stores.
+// One run that answers a person: its context, and the turns that it stores. It keeps no text, since it stays in RAM if
+// OpenClaw reports no end.
 import type { Mnemesh } from "../client.js";
-import { CONTEXT_TOKENS } from "../generated/hosts.js";
+import { CONSENT_WORDS, CONTEXT_TOKENS } from "../generated/hosts.js";
 import { type EndEvent, type Message, type PromptEvent, type RunDetails, type Settings, textOf } from "./host.js";
 import type { Sender } from "./senders.js";
 import type { Team } from "./team.js";
@@ -17,7 +18,8 @@ type Turn = { role: "user" | "assistant"; name?: string | undefined; content: st
 export class Run {
   readonly id: string | undefined;
   readonly sender: Sender;
-  readonly words: string;
+  /** Whether the message may be a mere yes to the model's question. */
+  readonly mayBeConsent: boolean;
   /** The key of its session on the node, once the node has answered. */
   session: string | undefined;
   /** Whether the model has tried to forget. The request then names the fact. */
@@ -25,24 +27,26 @@ export class Run {
   readonly #agentId: string;
   readonly #sessionPrefix: string;
   /** The last message before the run; the first run of a conversation has none. */
-  readonly #previous: Message | undefined;
+  readonly #previous: Pick<Message, "role" | "timestamp"> | undefined;
 
   constructor(sender: Sender, event: PromptEvent, details: RunDetails) {
     this.id = details.runId;
     this.sender = sender;
-    this.words = ownWords(event.currentUserMessage ?? event.prompt);
+    const words = wordsOf(event);
+    this.mayBeConsent = words.split(/\s+/).length <= CONSENT_WORDS && !asksToForget(words);
     this.#agentId = details.agentId ?? "main";
-    this.#previous = event.messages.at(-1);
+    const previous = event.messages.at(-1);
+    this.#previous = previous && { role: previous.role, timestamp: previous.timestamp };
     // After a compaction the model no longer has the earlier turns, so a new session lets contexts bring them.
     const compaction = event.messages.find((each) => each.role === "compactionSummary");
     this.#sessionPrefix = `${details.sessionId}:${compaction?.timestamp ?? 0}:`;
   }
 
-  async context(team: Team, settings: Settings): Promise<string | undefined> {
+  async context(team: Team, settings: Settings, event: PromptEvent): Promise<string | undefined> {
     return team.optional("a prompt got no context", this.#agentId, this.sender.userId, async (user, signal) => {
       const session = await this.#sessionKey(user, signal);
       const max_tokens = settings.max_tokens ?? CONTEXT_TOKENS;
-      return (await user.context(this.words, { session, max_tokens, own_turns: false, signal })).text;
+      return (await user.context(wordsOf(event), { session, max_tokens, own_turns: false, signal })).text;
     });
   }
 
@@ -95,4 +99,8 @@ export class Run {
     }
     return turns;
   }
+}
+
+function wordsOf({ currentUserMessage, prompt }: PromptEvent): string {
+  return ownWords(currentUserMessage ?? prompt);
 }

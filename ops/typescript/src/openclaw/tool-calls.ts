@@ -1,13 +1,12 @@
 // Carries out a model's calls of the tools, with a client that is bound to the sender.
 import type { Mnemesh } from "../client.js";
 import { InvalidArgument, Refused } from "../errors.js";
-import { ANSWERS, CONSENT_WORDS, CONTEXT_TOKENS, FORGET, QUESTION_CHARS, RECALL, REMOVAL } from "../generated/hosts.js";
+import { ANSWERS, CONTEXT_TOKENS, FORGET, QUESTION_CHARS, RECALL, REMOVAL } from "../generated/hosts.js";
 import { SEARCHED_CHARS, STATEMENT_WORDS, TURNS_TO_REPLY } from "../generated/hosts.js";
 import type { ForgottenIds, MemoryInfo } from "../generated/types.js";
 import type { Settings } from "./host.js";
 import type { Run } from "./run.js";
 import type { Team } from "./team.js";
-import { asksToForget } from "./texts.js";
 
 /** The calls in one run. Without a person's `run`, as in a scheduled job, they reach only the team's findings. */
 export class ToolCalls {
@@ -98,8 +97,8 @@ async function repetitions(user: Mnemesh, { who, content }: MemoryInfo, signal: 
 }
 
 /** The last exchange, if it is "Shall I delete your address?" and the prompt says yes. */
-async function requestThatAwaitsConsent(user: Mnemesh, { session, words }: Run, signal: AbortSignal) {
-  if (!session || words.split(/\s+/).length > CONSENT_WORDS || asksToForget(words)) return [];
+async function requestThatAwaitsConsent(user: Mnemesh, { session, mayBeConsent }: Run, signal: AbortSignal) {
+  if (!session || !mayBeConsent) return [];
   const end = (await unlessMissing(user.getSession(session, { limit: 1, signal })))?.next_position;
   if (!end) return [];
   const { turns } = await user.getSession(session, { position: Math.max(end - 2, 0), limit: 2, signal });

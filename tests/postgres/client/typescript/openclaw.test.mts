@@ -1,6 +1,7 @@
 // The plugin with the events that OpenClaw sends, and the guard. `ops/dev conformance hosts` runs the real program.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { inspect } from "node:util";
 
 import { Mnemesh, OutageGuard } from "mnemesh";
 
@@ -47,7 +48,7 @@ function gateway(project: string, settings = {}) {
   function configure(changes: object) {
     config = { ...OF_GUIDE, ...changes };
   }
-  return { say, stored, configure, warnings };
+  return { say, stored, configure, warnings, hooks };
 }
 
 test("only a person's words are stored, including those that come during the run", async () => {
@@ -122,6 +123,14 @@ test("a direct chat is the person's only on a channel where it is known to be pr
   await say({ ...on("intranet"), sessionKey: "agent:main:intranet:group:dm:7", chatId: "dm:7" }, "We are vegan.");
   const said = (await stored()).filter((each) => each.endsWith("vegan."));
   assert.deepEqual(said, ["intranet:1 I am vegan.", "intranet:group:dm:7 We are vegan.", "slack:1 I am vegan."]);
+});
+
+test("a run whose end is not reported leaves no text behind", async () => {
+  const { hooks } = gateway("stuck-claw");
+  await hooks.before_prompt_build({ prompt: "I am vegan.", messages: [] }, { ...ANN, runId: "stuck", trigger: "user" });
+  const kept = inspect((globalThis as any)[Symbol.for("mnemesh.openclaw.runs")], { depth: null });
+  assert.match(kept, /stuck/);
+  assert.doesNotMatch(kept, /vegan/);
 });
 
 test("the guard gives up on a silent node, and tries again once it answers", async () => {

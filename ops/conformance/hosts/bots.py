@@ -21,6 +21,7 @@ from ops.conformance.hosts.telegram import ANN, BEN, CLUB, TOKEN, Telegram
 
 SETTLE_S: Final = 1.0
 """A bot takes a message that closely follows its reply for a part of the same turn."""
+RELOADED: Final = "config change detected"
 
 
 class Bot(ABC):
@@ -30,6 +31,8 @@ class Bot(ABC):
     VARIABLES: ClassVar[dict[str, str]]
     REPORT: ClassVar[str]
     """A word of the message in which a subagent's result comes back."""
+    UNSAFE: ClassVar[dict[str, Json]]
+    """Changes to the guide's settings that let others read along, by the name in the warning."""
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
@@ -64,6 +67,13 @@ class Bot(ABC):
     @abstractmethod
     def commands_of_jobs(self, text: str) -> list[str]:
         """Commands that each have the model get the text without a person."""
+
+    @abstractmethod
+    def reconfigure(self, changes: Json) -> None:
+        """Change settings of the running gateway, so that they hold for a new conversation."""
+
+    @abstractmethod
+    def log(self) -> str: ...
 
     def restart(self, **settings: object) -> None:
         """Start the gateway, with these changes to the plugin's settings."""
@@ -134,6 +144,19 @@ class OpenClaw(Bot):
     CONFIGURATION = ".openclaw/openclaw.json"
     VARIABLES: ClassVar = {"OPENCLAW_DISABLE_BONJOUR": "1", "OPENCLAW_NO_AUTO_UPDATE": "1"}
     REPORT = "The files are counted"
+    UNSAFE: ClassVar = {
+        "session.groupScope": {"session": {"groupScope": "main"}},
+        "bindings[0].session.dmScope": {
+            "session": {"groupScope": "per-group"},
+            "bindings": [
+                {
+                    "agentId": "main",
+                    "match": {"channel": "telegram", "peer": {"kind": "direct", "id": str(ANN)}},
+                    "session": {"dmScope": "main"},
+                }
+            ],
+        },
+    }
 
     def _configuration_without_memory(self) -> Json:
         model = {"id": "mock", "name": "mock", "contextWindow": 200_000, "maxTokens": 4_000}
@@ -155,6 +178,15 @@ class OpenClaw(Bot):
 
     def _with_settings(self, settings: Json) -> Json:
         return {"plugins": {"entries": {"mnemesh": {"config": settings}}}}
+
+    def reconfigure(self, changes: Json) -> None:
+        reloads = self.log().count(RELOADED)
+        self._change_configuration(changes)
+        wait_until(lambda: self.log().count(RELOADED) > reloads, "OpenClaw to read its settings")
+        time.sleep(SETTLE_S)
+
+    def log(self) -> str:
+        return self.machine.log_of(self.NAME).read_text()
 
     def tool(self, name: str, **arguments: object) -> Reply:
         return Reply(call=Call("tool_call", {"id": name, "args": arguments}))
@@ -182,6 +214,13 @@ class Hermes(Bot):
         "HERMES_TELEGRAM_DISABLE_FALLBACK_IPS": "1",
     }
     REPORT = "ASYNC DELEGATION"
+    UNSAFE: ClassVar = {
+        "memory.user_profile_enabled": {"memory": {"user_profile_enabled": True}},
+        "agent.disabled_toolsets": {
+            "memory": {"user_profile_enabled": False},
+            "agent": {"disabled_toolsets": []},
+        },
+    }
 
     def _configuration_without_memory(self) -> Json:
         model = {"provider": "custom", "default": "mock", "context_length": 200_000}
@@ -195,6 +234,12 @@ class Hermes(Bot):
 
     def _with_settings(self, settings: Json) -> Json:
         return {"memory": {"mnemesh": settings}}
+
+    def reconfigure(self, changes: Json) -> None:
+        self._change_configuration(changes)
+
+    def log(self) -> str:
+        return (self._file.parent / "logs" / "errors.log").read_text()
 
     def tool(self, name: str, **arguments: object) -> Reply:
         return Reply(call=Call(name, arguments))

@@ -11,10 +11,11 @@ from typing import Final
 from ops.conformance.assistants.replies import Reply
 from ops.conformance.assistants.suite import Result
 from ops.conformance.assistants.waiting import wait_until
-from ops.conformance.hosts import guides
+from ops.conformance.hosts import guides, hermes_slack
 from ops.conformance.hosts.bots import Bot, Hermes, OpenClaw
 from ops.conformance.hosts.machine import Machine, Stored, faults
 from ops.conformance.hosts.model import Script
+from ops.conformance.hosts.programs import PYTHON_OF_HERMES
 from ops.conformance.hosts.telegram import ANN, BEN, CLUB
 
 OF_ANN: Final = f"telegram:{ANN}"
@@ -24,6 +25,8 @@ MAX_DELAY_S: Final = 10
 
 def two_people(kind: type[Bot], machine: Machine) -> Iterator[Result]:
     bot = kind(machine)
+    if isinstance(bot, Hermes):
+        yield from _in_slack(bot)
     bot.restart()
     yield from _over_restarts(bot)
     yield from _with_tools(bot)
@@ -32,6 +35,7 @@ def two_people(kind: type[Bot], machine: Machine) -> Iterator[Result]:
     yield "exactly the people's exchanges are stored", machine.differences(bot.AGENT, bot.expected)
     yield from _in_a_group(bot)
     yield from _after_an_erasure(bot)
+    yield from _with_unsafe_settings(bot)
 
 
 def _over_restarts(bot: Bot) -> Iterator[Result]:
@@ -132,6 +136,39 @@ def _after_an_erasure(bot: Bot) -> Iterator[Result]:
     yield "her next prompt has nothing of hers", faults(asked.text, lacks=("walnuts", "4471"))
     asked = bot.say(BEN, "Where do I live?")
     yield "Ben's still has his fact", faults(asked.text, has=("Tromsø",), lacks=("walnuts",))
+
+
+def _with_unsafe_settings(bot: Bot) -> Iterator[Result]:
+    for number, (setting, changes) in enumerate(bot.UNSAFE.items()):
+        bot.reconfigure(changes)
+        bot.begin_conversation(BEN)
+        of_ben = bot.say_unstored(BEN, f"Where is my house number {number}?")
+        of_owner = bot.say_as_owner(f"What do I drink in house number {number}?")
+        found = faults(of_ben.context + of_owner.context, lacks=("mnemesh-context",))
+        found += faults(str(bot.machine.stored(bot.AGENT)), lacks=("house number",))
+        found += ["the log does not name it"] * (setting not in bot.log())
+        yield f"an unsafe {setting} stops the memory", found
+
+
+def _in_slack(bot: Hermes) -> Iterator[Result]:
+    machine = bot.machine
+    machine.sandbox.environment |= {"SLACK_ALLOWED_USERS": "UANN,UBEN", "SLACK_HOME_CHANNEL": "D1"}
+    in_private = {"channel": "D1", "channel_type": "im"}
+    in_group = {"channel": "G1", "channel_type": "mpim"}
+    messages = {
+        "I am allergic to quinces.": {"user": "UANN", "ts": "1.1", **in_private},
+        "Suggest a jam": {"user": "UANN", "ts": "2.1", **in_private},
+        "Which cake for us three?": {"user": "UANN", "ts": "3.1", **in_group},
+        "What do you know of us?": {"user": "UBEN", "ts": "4.1", "thread_ts": "3.1", **in_group},
+    }
+    told, asked, of_ann, of_ben = (machine.model.on(text, Reply("Well.")) for text in messages)
+    events = [fields | {"text": f"<@UBOT> {text}"} for text, fields in messages.items()]
+    machine.sandbox.run(str(PYTHON_OF_HERMES), "-P", hermes_slack.__file__, json.dumps(events))
+    bot.expect("slack:UANN", "user", told)
+    bot.expect("slack:UANN", "user", asked)
+    yield "Ann's direct messages in Slack get her fact", faults(asked.context, has=("quinces",))
+    found = faults(of_ann.text + of_ben.text, lacks=("quinces", "mnemesh_recall"))
+    yield "a group DM gets no memory", found
 
 
 def team_on_two_nodes(machine: Machine) -> Iterator[Result]:

@@ -16,6 +16,7 @@ from ops.mesh.nodes import ROOT
 
 INSTALLED: Final = ROOT / ".venv-hosts"
 TARBALL: Final = ROOT / "ops" / "typescript" / f"mnemesh-{VERSION}.tgz"
+PYTHON_OF_HERMES: Final = INSTALLED / "hermes" / "bin" / "python"
 NODE_FOR_OPENCLAW: Final = 24
 
 Programs = dict[str, Path]
@@ -30,7 +31,8 @@ def openclaw() -> Programs:
 
 @cache
 def hermes() -> Programs:
-    return {"hermes": _pip_install("hermes", "hermes-agent", "python-telegram-bot") / "hermes"}
+    folder = _pip_install("hermes", "hermes-agent[slack]", "python-telegram-bot")
+    return {"hermes": folder / "hermes"}
 
 
 @cache

@@ -40,10 +40,7 @@ class HostMemory:
         self._project_name = settings.project or host
         self._agent_name = agent
         self._node = BlockingClient(
-            settings.address,
-            token=settings.token,
-            fingerprint=settings.fingerprint,
-            require_user=True,
+            settings.address, token=settings.token, fingerprint=settings.fingerprint
         )
         self._guard = OutageGuard(self._node, strict=True)
         self._agent: BlockingClient | None = None
@@ -109,14 +106,11 @@ class HostMemory:
             return PromptContext()
 
     def store(self, user_id: str, session: str, turns: Sequence[dict[str, str]]) -> list[str]:
-        """Add turns to a session, without credentials and private text. Returns their ids."""
+        """Add turns to a session. Returns their ids."""
 
         def append(user: BlockingClient) -> list[str]:
             key = session_key(session)
-            stored = user.append_turns(
-                key, turns, only_new=True, scrub=True, visibility=self.visibility
-            )
-            return stored.ids
+            return user.append_turns(key, turns, only_new=True, visibility=self.visibility).ids
 
         try:
             return self.call(user_id, append)

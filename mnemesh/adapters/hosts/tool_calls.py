@@ -12,8 +12,7 @@ from mnemesh.adapters.common import query_of, session_key
 from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.tools import ANSWERS, FORGET, RECALL, REMEMBER
 from mnemesh.assistants.forgetting import CONSENT_WORDS, REMOVAL, asks_to_forget
-from mnemesh.client import BlockingClient, InvalidArgument, Refused
-from mnemesh.scrub import scrub
+from mnemesh.client import BlockingClient, InvalidArgument, Refused, Remembered
 
 if TYPE_CHECKING:
     from mnemesh.types import MemoryInfo
@@ -74,12 +73,15 @@ class ToolCalls(msgspec.Struct, frozen=True):
             raise InvalidArgument(ANSWERS["not_shared"])
         visibility = "global" if note.share else self.memory.visibility
 
-        def store(client: BlockingClient) -> str:
+        def store(client: BlockingClient) -> Remembered:
             replaces = note.replaces or ()
-            return client.remember(scrub(note.content), replaces=replaces, visibility=visibility).id
+            return client.remember(
+                note.content, replaces=replaces, visibility=visibility, scrub=True
+            )
 
-        memory_id = self.memory.call(None if note.share else self.user_id, store)
-        return f"{ANSWERS['shared' if note.share else 'stored']} {memory_id}"
+        stored = self.memory.call(None if note.share else self.user_id, store)
+        answer = f"{ANSWERS['shared' if note.share else 'stored']} {stored.id}"
+        return f"{ANSWERS['scrubbed']}\n{answer}" if stored.scrubbed else answer
 
     def _forget(self, user: BlockingClient, ids: list[str]) -> str:
         doomed: list[str] = []

@@ -56,7 +56,7 @@ export class Run {
     if (!turns.length || this.hasForgotten || isRequestToForget) return;
     await team.optional("an exchange was not stored", this.#agentId, this.sender.userId, async (user, signal) => {
       const session = await this.#sessionKey(user, signal);
-      const options = { only_new: true, scrub: true, idempotency_key: this.id, visibility: settings.visibility };
+      const options = { only_new: true, idempotency_key: this.id, visibility: settings.visibility };
       await user.appendTurns(session, turns, { ...options, signal });
     });
   }

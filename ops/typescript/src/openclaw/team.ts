@@ -20,7 +20,7 @@ export class Team {
   constructor(settings: Settings, warn: (text: string) => void) {
     const { url, token, workspace } = settings;
     this.#settings = settings;
-    this.#node = new Mnemesh({ url, token, workspace, requireUser: true });
+    this.#node = new Mnemesh({ url, token, workspace });
     this.#guard = new OutageGuard(this.#node, { warn });
   }
 

@@ -36,10 +36,11 @@ export class ToolCalls {
     if (share && !this.settings.share) throw new InvalidArgument(ANSWERS.not_shared);
     const userId = share ? undefined : this.#personsRun().sender.userId;
     const visibility = share ? "global" : this.settings.visibility;
-    const { id } = await this.team.required(this.agentId, userId, (client, signal) =>
-      client.remember(content, { replaces: replaces?.length ? replaces : undefined, visibility, signal }),
+    const { id, scrubbed } = await this.team.required(this.agentId, userId, (client, signal) =>
+      client.remember(content, { replaces: replaces?.length ? replaces : undefined, visibility, scrub: true, signal }),
     );
-    return `${share ? ANSWERS.shared : ANSWERS.stored} ${id}`;
+    const answer = `${share ? ANSWERS.shared : ANSWERS.stored} ${id}`;
+    return scrubbed ? `${ANSWERS.scrubbed}\n${answer}` : answer;
   }
 
   async #forget(ids: string[]): Promise<string> {

@@ -6,17 +6,21 @@ import asyncio
 import json
 import shutil
 import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import asyncpg
 import yaml
 
-from ops.mesh.nodes import Node
+from ops.mesh.nodes import COMMAND, Node
 from storage.postgres.embedded import run_embedded
 from storage.settings import EmbeddedSettings
+from tests.e2e.programs import programs
 from tests.support import prepared_cluster
-from tests.upgrade.replay import RELEASES, Caller
+from tests.upgrade.launch import COPIES
+from tests.upgrade.replay import RELEASES, Caller, run_import, until
 
 
 def unpack(commit: str, folder: Path) -> Path:
@@ -59,6 +63,37 @@ def install(workspace: Path, node: Node, **gossip: Any) -> None:
     settings = EmbeddedSettings(durable=False)
     with run_embedded(node.workspace / "memory" / "pg", node.log, settings) as server:
         asyncio.run(load_database(server.connect_kwargs, workspace))
+
+
+@contextmanager
+def running_alone(files: Path, name: str) -> Iterator[Node]:
+    """A node without peers on one of the unpacked workspaces."""
+    with programs(name) as (node,):
+        install(files / name, node, name=name)
+        node.start()
+        yield node
+
+
+@contextmanager
+def running_mesh(files: Path) -> Iterator[tuple[Node, Node]]:
+    """Nodes on the unpacked workspaces `a` and `b`, once they have compared what they hold."""
+    with programs("a", "b") as (a, b):
+        install(files / "a", a, name="a", listen=a.address, **COPIES)
+        install(files / "b", b, name="b", peers=[a.address], **COPIES)
+        a.start()
+        b.start()
+        until(lambda: _is_in_step(a, "b") and _is_in_step(b, "a"))
+        yield a, b
+
+
+def _is_in_step(node: Node, other: str) -> bool:
+    members = node.api.get("/api/members")["members"]
+    return any(each["name"] == other and each["in_step"] for each in members)
+
+
+def import_again(node: Node, files: Path, *arguments: str) -> Any:
+    """Import from the unpacked `home`, as on the release's machine; returns the report."""
+    return run_import([*COMMAND, "import", *arguments], files, node.environment())
 
 
 def caller(node: Node) -> Caller:

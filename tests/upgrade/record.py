@@ -5,10 +5,12 @@ every kind of data; from 0.3 on, a third one joins by ticket. The results go to 
 
 - `workspaces.tar.xz`: the workspaces with their databases as SQL, the release's example
   configuration, and what it wrote on request: an export, evidence and a backup; from 0.4 on,
-  also the keyring and an encrypted backup; from 0.8 on, the transcript of a coding assistant.
+  also the keyring and an encrypted backup; from 0.8 on, the transcript of a coding assistant;
+  from 0.9 on, the files that were imported.
 - `answers.json`: requests with the release's answers, and the ids of what was stored; from 0.6 on,
   also what each member held and had delivered; from 0.7 on, the same for the project `launch`,
-  which `record_launch.py` fills; from 0.8 on, also for the project `garage` of `record_garage.py`.
+  which `record_launch.py` fills; from 0.8 on, also for the project `garage` of `record_garage.py`;
+  from 0.9 on, also for the project `clinic` of `record_clinic.py`, and for `record_defaults.py`.
 - `surface.txt`: see `surface.py`.
 
 Record each new release once and commit the folder. The archive knows no address but a former
@@ -30,6 +32,8 @@ from typing import Any
 
 from ops.mesh.nodes import free_port
 from tests.upgrade import surface
+from tests.upgrade.record_clinic import record_clinic, store_clinic
+from tests.upgrade.record_defaults import ask_defaults, store_defaults
 from tests.upgrade.record_garage import leave_text_waiting, record_garage, store_garage
 from tests.upgrade.record_launch import contest_item, record_launch, store_launch
 from tests.upgrade.released import Released
@@ -40,6 +44,7 @@ from tests.upgrade.replay import (
     FIFTH,
     FIRST,
     FOURTH,
+    NINTH,
     PROMPTS,
     RELEASES,
     REMOVED_TOWN,
@@ -391,6 +396,8 @@ def record_answers(a: Released, ids: dict[str, str], commit: str) -> dict[str, l
     if commit in since(FIFTH):
         for session in (*CHANGED_SESSIONS, "forgotten whole"):
             ask(values, "/api/sessions/transcript", session=session, **TRAVELLER)
+    if commit in since(NINTH):
+        ask_defaults(partial(ask, values))
     for route in ("/health", "/ready", "/api/status", "/api/node", "/api/members", "/api/agents",
                   "/api/erasures", "/api/ledger/head", "/api/auth/whoami"):  # fmt: skip
         ask(fields, route)
@@ -518,6 +525,10 @@ def record(commit: str, venv: Path, root: Path) -> None:
         if commit in since(SEVENTH):
             store_launch({"a": a, "b": b})
         garage = store_garage(a, b) if commit in since(EIGHTH) else {}
+        clinic = {}
+        if commit in since(NINTH):
+            clinic["ids"] = store_clinic({"a": a, "b": b})
+            store_defaults(a)
         if has_keyring:
             ids |= store_fourth_kinds(a, b)
         a.post("/api/memory/recall", agent_id="ann", query="trout")
@@ -542,6 +553,8 @@ def record(commit: str, venv: Path, root: Path) -> None:
         launch = {}
         if commit in since(SEVENTH):
             launch = {node.workspace.name: record_launch(node) for node in (a, b)}
+        if commit in since(NINTH):
+            clinic |= {node.workspace.name: record_clinic(node) for node in (a, b)}
         if commit in since(EIGHTH):
             garage |= record_garage(b)
             leave_text_waiting(b)
@@ -565,7 +578,8 @@ def record(commit: str, venv: Path, root: Path) -> None:
 
         a.configure(network={"port": a.port})
         a.start()
-        answers = {"ids": ids, "members": members, "launch": launch, "garage": garage}
+        projects = {"launch": launch, "garage": garage, "clinic": clinic}
+        answers = {"ids": ids, "members": members} | projects
         answers |= record_answers(a, ids, commit)
         text = json.dumps(answers, ensure_ascii=False, indent=1).replace(str(root), "/srv/mnemesh")
         (target / "answers.json").write_text(text + "\n")

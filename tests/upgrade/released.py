@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import subprocess
 from pathlib import Path
 from subprocess import DEVNULL
@@ -16,7 +17,7 @@ import yaml
 from ops.mesh.nodes import free_port
 from storage.postgres.embedded import find_running, run_embedded
 from storage.settings import EmbeddedSettings
-from tests.upgrade.replay import Caller, until
+from tests.upgrade.replay import HOME, Caller, run_import, until
 
 
 class Released(Caller):
@@ -94,7 +95,16 @@ class Released(Caller):
         reader = {"agent_id": agent} | ({} if user is None else {"user_id": user})
         return self.http.get(f"/api/memory/{memory}", params=reader).is_success
 
-    def erase(self, kind: str, name: str) -> str:
-        done = json.loads(self.cli("erase", kind, name, "--yes", "--json", "--wait", "closed"))
+    def write_at_home(self, path: str, text: str) -> None:
+        file = self.workspace.with_name(HOME) / path
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text, encoding="utf-8")
+
+    def import_from_home(self, *arguments: str) -> None:
+        command = [self.program, "import", *arguments, "--path", self.workspace]
+        run_import(command, self.workspace.parent, os.environ)
+
+    def erase(self, kind: str, *whose: str) -> str:
+        done = json.loads(self.cli("erase", kind, *whose, "--yes", "--json", "--wait", "closed"))
         assert done["state"] == "closed"
         return done["erasure_id"]

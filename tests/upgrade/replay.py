@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from operator import itemgetter
 from pathlib import Path
@@ -24,7 +25,10 @@ FIFTH = "50ebb5d7"
 SIXTH = "3cc63505"
 SEVENTH = "b29d1d19"
 EIGHTH = "a7af2228"
-COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH)
+NINTH = "478911b8"
+COMMITS = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH)
+HOME = "home"
+"""The folder beside the workspaces with the files that were imported, from 0.9 on."""
 SPOOLED = "The deploy key is in the blue folder"
 """A prompt that waits in the spool, from 0.3 on."""
 SHOP, BANK = "example.com/acme/shop", "example.com/acme/bank"
@@ -94,6 +98,20 @@ def deliveries_of(workspace: Path, agent: str, after: int = 0) -> list[list[Any]
     """The position and the text of each delivery that a running node keeps for an agent."""
     with BlockingClient(workspace, agent=agent) as client:
         return [[each.seq, each.memory.content] for each in client.watch(after=after, idle_s=2)]
+
+
+def run_import(command: Sequence[str | Path], files: Path, environment: Mapping[str, str]) -> Any:
+    """Run an import in the folder `HOME` of `files`; returns its report.
+
+    An import knows a file by its machine and its path below the home folder. Both are fixed here,
+    so that the files are the same ones wherever the archive is unpacked.
+    """
+    home = files / HOME
+    fixed = {"HOME": str(home), "MNEMESH_MACHINE": "recorded"}
+    printed = subprocess.check_output(
+        [*command, "--json"], cwd=home, env={**environment, **fixed}, timeout=120
+    )
+    return json.loads(printed)
 
 
 class Caller:

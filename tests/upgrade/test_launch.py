@@ -18,9 +18,9 @@ import yaml
 
 from ops.mesh import evidence
 from ops.mesh.nodes import Node
-from tests.e2e.programs import ask, hits, programs
+from tests.e2e.programs import ask, hits
 from tests.upgrade import launch
-from tests.upgrade.archives import caller, install, recorded_answers, unpack
+from tests.upgrade.archives import caller, recorded_answers, running_alone, running_mesh, unpack
 from tests.upgrade.exceptions import assert_deliberate
 from tests.upgrade.launch import AGENTS, HOME, PROJECT, RETIRED, USER, shared_items, texts_of
 from tests.upgrade.replay import SEVENTH, Caller, replay, since, until
@@ -63,9 +63,7 @@ def alone(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Member]:
     commit, name = request.param
-    with programs(name) as (node,):
-        install(unpack(commit, tmp_path_factory.mktemp(commit)) / name, node, name=name)
-        node.start()
+    with running_alone(unpack(commit, tmp_path_factory.mktemp(commit)), name) as node:
         started = member(commit, node)
         with closing(started.http.http):
             yield started
@@ -81,20 +79,10 @@ def mesh(
     """
     commit = getattr(request, "param", SEVENTH)
     files = unpack(commit, tmp_path_factory.mktemp(commit))
-    with programs("a", "b") as (first, second):
-        install(files / "a", first, name="a", listen=first.address, **launch.COPIES)
-        install(files / "b", second, name="b", peers=[first.address], **launch.COPIES)
-        first.start()
-        second.start()
+    with running_mesh(files) as (first, second):
         a, b = member(commit, first), member(commit, second)
         with closing(a.http.http), closing(b.http.http):
-            until(lambda: is_in_step(a, "b") and is_in_step(b, "a"))
             yield {"a": a, "b": b}
-
-
-def is_in_step(one: Member, other: str) -> bool:
-    members = one.http.get("/api/members")["members"]
-    return any(each["name"] == other and each["in_step"] for each in members)
 
 
 def has_run_its_rules(one: Member) -> bool:

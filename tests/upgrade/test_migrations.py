@@ -31,7 +31,7 @@ from tests.e2e.programs import programs
 from tests.support import prepared_cluster
 from tests.support.postgres import run_sql
 from tests.upgrade.archives import install, load_database, unpack
-from tests.upgrade.replay import EIGHTH, FIFTH, FIRST, FOURTH, SECOND, SEVENTH, SIXTH, THIRD
+from tests.upgrade.replay import EIGHTH, FIFTH, FIRST, FOURTH, NINTH, SECOND, SEVENTH, SIXTH, THIRD
 
 pytestmark = pytest.mark.postgres
 
@@ -44,6 +44,7 @@ def applied_by(commit: str, folder: Path) -> dict[str, str]:
 
 def test_no_released_migration_has_changed(tmp_path: Path) -> None:
     counts = {SECOND: 39, THIRD: 62, FOURTH: 72, FIFTH: 73, SIXTH: 76, SEVENTH: 89, EIGHTH: 92}
+    counts |= {NINTH: 96}
     for commit, count in counts.items():
         released = applied_by(commit, tmp_path / commit)
         assert len(released) == count

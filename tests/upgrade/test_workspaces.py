@@ -29,6 +29,7 @@ from tests.upgrade.replay import (
     FIFTH,
     FIRST,
     FOURTH,
+    NINTH,
     PROMPTS,
     REMOVED_TOWN,
     REPORTS,
@@ -385,6 +386,8 @@ def restorable_answers(commit: str) -> dict[str, Any]:
     recorded["values"] = [each for each in recorded["values"] if each["route"] != "/api/tickets"]
     if commit in since(SEVENTH):
         recorded["values"] += recorded["launch"]["a"]["values"]
+    if commit in since(NINTH):
+        recorded["values"] += recorded["clinic"]["a"]["values"]
     return recorded
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import os
 
-VERSION = "0.9.0"
+VERSION = "0.10.0"
 """The version in `pyproject.toml`; reading the package's metadata would take too long."""
 VERSION_FILE = "version"
 """The file in `.daemon` with the version of the running node. Nodes before 0.4 have none."""

@@ -20,7 +20,7 @@ from ops.bench.coding_logs import Developer
 from ops.bench.coding_replay import Injected, folder_of, replay
 from ops.bench.releases import LAST_RELEASE
 from ops.bench.result import Result
-from ops.bench.sides import exported
+from ops.bench.sides import MOST_TIME, exported
 from ops.mesh.findings import Relation
 from ops.mesh.nodes import ROOT, Node
 
@@ -115,7 +115,7 @@ def _compare_cpu(
         own, earlier = (max(each, TICK_S) for each in seconds.values())
         result.figures[f"{kind}_cpu_ms"] = round(1_000 * own / len(events), 2)
         what = f"CPU of a {kind}'s context / that of {LAST_RELEASE}, with PostgreSQL"
-        result.check(f"{kind}_cpu", what, own / earlier, "<=", 1)
+        result.check(f"{kind}_cpu", what, own / earlier, "<=", MOST_TIME)
 
 
 def _request(node: Node, developer: Developer, injected: Injected) -> dict[str, Any]:

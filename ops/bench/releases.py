@@ -9,7 +9,7 @@ from typing import Final
 
 from ops.mesh.nodes import ROOT, compile_kernels
 
-LAST_RELEASE: Final = "a7af2228"  # 0.8
+LAST_RELEASE: Final = "478911b8"  # 0.9
 
 
 def export(commit: str, folder: Path) -> Path:

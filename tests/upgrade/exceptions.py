@@ -1,6 +1,7 @@
-"""What the first release had and later ones deliberately do not.
+"""What a release had and later ones deliberately do not.
 
-`docs/reference/versions.md` says why.
+To list a break, add a regular expression for the line that the failing test prints, under the last
+release that had the old behaviour. Say why in a comment, and put the upgrade step in the changelog.
 """
 
 from __future__ import annotations
@@ -8,9 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from tests.upgrade.replay import FIRST
+from tests.upgrade.replay import FIRST, NINTH, since
 
-EXCEPTIONS = (
+BROKEN_AFTER_FIRST = (
     # A token must name its scope.
     r"^scope is required in http POST /api/auth/token ",
     # These were required before, too, though OpenAPI did not say so.
@@ -26,10 +27,14 @@ EXCEPTIONS = (
     # Results no longer carry the number of their request.
     r"^python node\.client\.(Answer|Delivery|Forgotten|Remembered)(\(id\)|\.id|\(\w+\) at \d)$",
 )
+BROKEN_AFTER_NINTH: tuple[str, ...] = ()
+
+EXCEPTIONS = {FIRST: BROKEN_AFTER_FIRST, NINTH: BROKEN_AFTER_NINTH}
+"""The patterns of a release also apply to all earlier ones."""
 
 
 def assert_deliberate(commit: str, differences: Iterable[str]) -> None:
     """Fail with the differences from a release that are not among its exceptions."""
-    patterns = EXCEPTIONS if commit == FIRST else ()
+    patterns = [each for release in since(commit) for each in EXCEPTIONS.get(release, ())]
     broken = [each for each in differences if not any(re.search(p, each) for p in patterns)]
     assert not broken, "\n".join([f"these differ from release {commit}:", *broken])

@@ -23,6 +23,7 @@ from tests.support.assistants import make_repository
 from tests.support.chat_server import ChatServer, serve_chat
 from tests.upgrade import garage
 from tests.upgrade.archives import caller, install, recorded_answers, unpack
+from tests.upgrade.exceptions import assert_deliberate
 from tests.upgrade.garage import ADVISER, AUTHOR, CODER, Assistant, claims_of, turns_of
 from tests.upgrade.launch import for_user
 from tests.upgrade.replay import EIGHTH, Caller, replay, since, until
@@ -34,6 +35,7 @@ pytestmark = pytest.mark.slow
 class Upgraded:
     """A running node on the workspace `b` of a release, with a scripted model."""
 
+    commit: str
     node: Node
     http: Caller
     chat: ChatServer
@@ -63,7 +65,8 @@ def upgraded(
         node.start()
         http = caller(node)
         with closing(http.http):
-            yield Upgraded(node, http, chat, files, recorded, replay(http, recorded, "values"))
+            changed = replay(http, recorded, "values")
+            yield Upgraded(commit, node, http, chat, files, recorded, changed)
 
 
 @pytest.fixture
@@ -73,7 +76,7 @@ def clone(tmp_path: Path) -> Path:
 
 def test_every_stored_value_is_unchanged(upgraded: Upgraded) -> None:
     assert upgraded.recorded["values"]
-    assert upgraded.changed == []
+    assert_deliberate(upgraded.commit, upgraded.changed)
 
 
 # Watches with removals

@@ -13,8 +13,8 @@ from node.config.load import parse_config
 from node.config.yaml_file import parse_yaml_map
 from tests.upgrade import surface
 from tests.upgrade.archives import recorded_surface, unpack
-from tests.upgrade.exceptions import assert_deliberate
-from tests.upgrade.replay import COMMITS, FIRST
+from tests.upgrade.exceptions import EXCEPTIONS, assert_deliberate
+from tests.upgrade.replay import COMMITS, FIRST, SECOND, THIRD
 
 
 @pytest.fixture(scope="module")
@@ -34,6 +34,16 @@ def test_a_removal_and_a_new_required_argument_are_noticed() -> None:
     present = {"python f", "python f(a)", "a required in python f", "c required in python h"}
     assert surface.removed(recorded, present) == ["python g"]
     assert surface.newly_required(recorded, present) == ["a is required in python f"]
+
+
+def test_an_exception_covers_its_release_and_earlier_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(EXCEPTIONS, SECOND, (r"^python f$",))
+    for commit in (FIRST, SECOND):
+        assert_deliberate(commit, ["python f"])
+    with pytest.raises(AssertionError, match="python f"):
+        assert_deliberate(THIRD, ["python f"])
+    with pytest.raises(AssertionError, match="python g"):
+        assert_deliberate(SECOND, ["python f", "python g"])
 
 
 @pytest.mark.parametrize("commit", COMMITS)

@@ -394,7 +394,7 @@ def restorable_answers(commit: str) -> dict[str, Any]:
 @pytest.mark.parametrize("commit", since(SECOND))
 def test_a_backup_is_restored(commit: str, tmp_path: Path) -> None:
     with restored(unpack(commit, tmp_path) / "backup") as http:
-        assert replay(http, restorable_answers(commit), "values") == []
+        assert_deliberate(commit, replay(http, restorable_answers(commit), "values"))
 
 
 @pytest.mark.parametrize("commit", since(FOURTH))
@@ -410,4 +410,4 @@ def test_an_encrypted_backup_is_restored_without_what_was_deleted_since(
 
         assert memories("departed") == []
         assert memories("forgetful") == ["I am allergic to walnuts, says forgetful"]
-        assert replay(http, restorable_answers(commit), "values") == []
+        assert_deliberate(commit, replay(http, restorable_answers(commit), "values"))

@@ -297,6 +297,11 @@ def test_readers_beside_a_node_share_its_addresses_and_end_with_it() -> None:
             writer.forget(stored.id)
             assert not any(each.recall("kettle").hits for each in clients[-2:])
 
+        node.api.post("/api/agents", {"name": "desk"})
+        for _ in range(5):  # a busy reader passes a recall on
+            clients[-1].api.recall(query="tea", agent_id="desk", user_id="ann")
+        assert status_of(lambda: node.api.remember("desk", None, "Whose words?")) == 400
+
         for number, writer in enumerate(clients[-2:]):
             writer.remember("Ann likes tea.", user_id=f"ann{number}")
             assert all(each.recall("tea", user_id=f"ann{number}").hits for each in clients[-2:])

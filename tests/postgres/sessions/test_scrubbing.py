@@ -1,0 +1,166 @@
+"""The node scrubs what no person chose to store, however it arrives, and says that it has."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.support.a2a_calls import task
+from tests.support.commands import done, run
+from tests.support.mcp_calls import tool, tool_text
+from tests.support.memory_calls import post, remember, stored
+from tests.support.port import port
+from tests.support.services import edge, served
+from tests.support.sessions import append, call, said, texts
+
+__all__ = ["edge", "port", "served"]
+
+pytestmark = pytest.mark.postgres
+
+PASSWORD = "Tr0ub4dor&3x"
+HIDDEN = "my landlord is suing me"
+TOLD = f"The database password is {PASSWORD} <private>{HIDDEN}</private>"
+KEPT = "The database password is [redacted]"
+
+
+async def contents(edge):
+    return [row["content"] for row in await stored(edge)]
+
+
+async def in_session(edge):
+    return (await append(edge, "s", TOLD, only_new=True))["scrubbed"]
+
+
+async def as_messages(edge):
+    return (await post(edge, "memory/remember", messages=said(TOLD)))["scrubbed"]
+
+
+async def as_single_turn(edge):
+    return (await remember(edge, TOLD, type="turn"))["scrubbed"]
+
+
+async def in_batch(edge):
+    answer = await post(edge, "memory/remember/batch", memories=[{"content": TOLD, "type": "turn"}])
+    return answer["results"][0]["scrubbed"]
+
+
+async def as_summary(edge):
+    await call(edge, "start", session="s")
+    return (await call(edge, "end", session="s", summary=TOLD))["scrubbed"]
+
+
+async def as_note_on_request(edge):
+    return (await remember(edge, TOLD, scrub=True))["scrubbed"]
+
+
+async def by_remember_tool(edge):
+    return (await tool(edge, "remember", {"content": TOLD}))["scrubbed"]
+
+
+async def by_remember_many_tool(edge):
+    return "removed" in await tool_text(edge, "remember_many", {"memories": [{"content": TOLD}]})
+
+
+async def by_update_tool(edge):
+    memory = await remember(edge, "A note")
+    return (await tool(edge, "update_memory", {"id": memory["id"], "content": TOLD}))["scrubbed"]
+
+
+async def by_model_that_opts_out(edge):
+    arguments = {"session": "s", "messages": said(TOLD), "scrub": False}
+    return (await tool(edge, "save_conversation", arguments))["scrubbed"]
+
+
+async def by_a2a(edge):
+    return "scrubbed" in str(await task(edge, "remember", {"content": TOLD}))
+
+
+@pytest.mark.parametrize(
+    "store",
+    [
+        in_session,
+        as_messages,
+        as_single_turn,
+        in_batch,
+        as_summary,
+        as_note_on_request,
+        by_remember_tool,
+        by_remember_many_tool,
+        by_update_tool,
+        by_model_that_opts_out,
+        by_a2a,
+    ],
+)
+async def test_a_text_is_scrubbed_and_the_result_says_so(edge, store):
+    assert await store(edge)
+    assert await contents(edge) == [KEPT]
+
+
+async def test_the_python_client_reports_it(port):
+    async with port.client() as client:
+        assert (await client.append_turns("s", said(TOLD))).scrubbed == 1
+        assert (await client.remember_messages(said(TOLD, "Noted"))).scrubbed == 1
+        assert (await client.remember(f"{TOLD}.", scrub=True)).scrubbed
+        assert not (await client.remember("A plain note", scrub=True)).scrubbed
+    assert PASSWORD not in str(await contents(port.edge))
+
+
+async def test_a_programs_note_and_turns_that_opt_out_are_stored_word_for_word(edge):
+    assert "scrubbed" not in await remember(edge, TOLD)
+    assert not (await append(edge, "s", TOLD, scrub=False)).get("scrubbed")
+    assert await contents(edge) == [TOLD, TOLD]
+
+
+async def test_an_ordinary_message_keeps_its_white_space(edge):
+    message = "  def f():\n      return 1\n\n"
+    assert not (await append(edge, "s", message)).get("scrubbed")
+    assert await texts(edge) == [message]
+
+
+async def test_a_later_reply_loses_what_it_repeats_but_another_conversation_does_not(edge):
+    reply = f"I understand: {HIDDEN}."
+    await append(edge, "s", TOLD, "Noted.", only_new=True)
+    await append(edge, "s", "What did I say?", reply, only_new=True)
+    await append(edge, "other", "Give me a first line", reply, only_new=True)
+    assert (await texts(edge))[-1] == "I understand: [redacted]."
+    assert (await texts(edge, "other"))[-1] == reply
+
+
+@pytest.mark.parametrize("first_options", [{}, {"scrub": False}])
+async def test_a_history_that_is_sent_again_is_recognised(edge, first_options):
+    history = ["Hello", "Hi", TOLD, f"So {HIDDEN}?", f"<private>{HIDDEN}</private>", "Fine"]
+    await append(edge, "s", *history, **first_options)
+    before = await texts(edge)
+    again = await append(edge, "s", *history, "And now?", "Nothing")
+    assert (len(again["ids"]), again["superseded"]) == (2, 0)
+    assert await texts(edge) == [*before, "And now?", "Nothing"]
+
+
+async def test_the_log_of_recalls_has_no_secret(edge):
+    edge.configure(telemetry={"recall_qa_enabled": True})
+    await post(edge, "memory/recall", query=TOLD)
+    await edge.services.recall_log.store()
+    logged = (await edge.get("/api/telemetry/memory-search")).text
+    assert KEPT in logged
+    assert HIDDEN not in logged
+
+
+@pytest.mark.parametrize("options", [(), ("--type", "note")])
+async def test_an_imported_chat_of_a_team_is_scrubbed_but_shared(served, tmp_path, options):
+    file = tmp_path / "standup.chat"
+    file.write_text(f"[2026-08-01 12:00] ann: {TOLD}\n")
+    assert "removed: credentials" in (await run(served, "import", str(file), *options)).output
+    assert [(row["content"], row["visibility"]) for row in await stored(served)] == [
+        (KEPT, "global")
+    ]
+
+
+async def test_an_import_can_opt_out_and_an_export_comes_back_unchanged(served, tmp_path):
+    file = tmp_path / "chat.jsonl"
+    file.write_text(json.dumps(said(TOLD)[0]))
+    await done(served, "import", str(file), "--no-scrub")
+    exported = (await run(served, "export")).output
+    await post(served, "agents", name="heir")
+    await done(served, "import", "-", "--format", "jsonl", "--as", "heir", stdin=exported)
+    assert await contents(served) == [TOLD, TOLD]

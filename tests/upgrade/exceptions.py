@@ -27,7 +27,10 @@ BROKEN_AFTER_FIRST = (
     # Results no longer carry the number of their request.
     r"^python node\.client\.(Answer|Delivery|Forgotten|Remembered)(\(id\)|\.id|\(\w+\) at \d)$",
 )
-BROKEN_AFTER_NINTH: tuple[str, ...] = ()
+BROKEN_AFTER_NINTH = (
+    # The node scrubs turns unless a call opts out.
+    r"^python \S+\.append_turns\(scrub\) defaults to False$",
+)
 
 EXCEPTIONS = {FIRST: BROKEN_AFTER_FIRST, NINTH: BROKEN_AFTER_NINTH}
 """The patterns of a release also apply to all earlier ones."""

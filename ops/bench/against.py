@@ -16,7 +16,8 @@ from typing import Any, Final
 
 from rich.console import Console
 
-from ops.bench import laptop, quality_tasks
+from ops.bench import append_cost, laptop, quality_tasks
+from ops.bench.chat.chats import invent_histories, read_histories
 from ops.bench.real_corpus import RealCorpus
 from ops.bench.releases import LAST_RELEASE, export
 from ops.bench.result import Result
@@ -51,6 +52,8 @@ def run(
         return _laptop(console, [each for each in folders if not Path(each).is_dir()], size / SIZE)
     if part == "index":
         return _index(console, folders[-1] if folders else LAST_RELEASE, RealCorpus(size, texts))
+    if part == "append":
+        return _append(console, folders, size)
     tasks = quality_tasks.load(Path(folders[0])) if folders else []
     talks = next((each for each in tasks if each.corpora[0].turns[0].speaker), None)
     if talks is None:
@@ -79,6 +82,17 @@ def _laptop(console: Console, commits: Sequence[str], share: float) -> int:
         laptop.measure(result, root, [ROOT, export(commit, root / "earlier")], share)
     result.show(console, commit)
     return 0
+
+
+def _append(console: Console, folders: Sequence[str], appends: int) -> int:
+    """Without a folder, the chats are invented."""
+    histories = read_histories(Path(folders[0])) if folders else invent_histories()
+    commit = folders[1] if len(folders) > 1 else LAST_RELEASE
+    result = Result("against")
+    with both_sides(commit) as sides:
+        append_cost.measure(sides, histories, appends, result)
+    result.show(console, commit)
+    return 0 if result.ok else 1
 
 
 def _index(console: Console, commit: str, corpus: RealCorpus) -> int:

@@ -41,7 +41,12 @@ SMALLEST: Final = {
         f"{DATA} --part coding",
     ],
     "peers": ["--size 300"],
-    "against": [f"{DATA} --size 600", "--part laptop --size 100", "--part index --size 200"],
+    "against": [
+        f"{DATA} --size 600",
+        "--part laptop --size 100",
+        "--part index --size 200",
+        "--part append --size 300",
+    ],
     "million": ["--size 1000"],
     "users": ["--size 1000"],
     "gossip": [

@@ -30,6 +30,9 @@ BROKEN_AFTER_FIRST = (
 BROKEN_AFTER_NINTH = (
     # The node scrubs turns unless a call opts out.
     r"^python \S+\.append_turns\(scrub\) defaults to False$",
+    r"^mcp tool save_conversation\.scrub$",
+    # A model names the user only where the operator allows it.
+    r"^mcp tool \w+\.user_id$",
 )
 
 EXCEPTIONS = {FIRST: BROKEN_AFTER_FIRST, NINTH: BROKEN_AFTER_NINTH}

@@ -173,7 +173,13 @@ def shared_items(
 
 
 def write_item(
-    http: Caller, agent: str, namespace: list[str], key: str, text: str | None, user: str | None
+    http: Caller,
+    agent: str,
+    namespace: list[str],
+    key: str,
+    text: str | None,
+    user: str | None,
+    **fields: Any,
 ) -> None:
     """Put a shared item, or delete it if there is no text."""
     writer = {"agent_id": agent, "shared": True} | for_user(user)
@@ -181,7 +187,7 @@ def write_item(
     if text is None:
         http.post("/api/items/delete", keys=[place], **writer)
     else:
-        http.post("/api/items/put", items=[place | {"value": {"text": text}}], **writer)
+        http.post("/api/items/put", items=[place | {"value": {"text": text}}], **writer, **fields)
 
 
 def append_turn(

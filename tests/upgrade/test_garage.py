@@ -95,6 +95,7 @@ def test_a_mirror_goes_on_from_its_saved_position(upgraded: Upgraded, name: str)
     old, text = ids["forgotten after the upgrade"], garage.note(name, "the exhaust is loose")
     upgraded.http.post("/api/memory/forget", id=old, **author)
     shared = {"content": text, "tags": mirror.tags, "visibility": "global"}
+    shared["general"] = mirror.user is None
     new = upgraded.http.post("/api/memory/remember", **shared, **author)["id"]
     news, _ = garage.follow(workspace, mirror, position)
     assert news == {old: None, new: text}
@@ -129,7 +130,8 @@ def test_a_session_is_not_told_again_what_it_was_told_before(
     upgraded: Upgraded, clone: Path
 ) -> None:
     new = "The invoice exporter writes its files at midnight"
-    upgraded.http.post("/api/memory/remember", agent_id=CODER, content=new, visibility="private")
+    note = {"content": new, "visibility": "private", "general": True}
+    upgraded.http.post("/api/memory/remember", agent_id=CODER, **note)
     informed, fresh = (upgraded.assistant(session, clone) for session in ("informed", "fresh"))
     assert garage.SHOWN not in context_with(new, informed, garage.SHOWN_PROMPT)
     assert garage.SHOWN in context_with(new, fresh, garage.SHOWN_PROMPT)

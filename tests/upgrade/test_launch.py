@@ -123,10 +123,11 @@ def test_the_rules_still_delete_what_is_due_and_nothing_else(mesh: dict[str, Mem
     before = a.texts()
     routine, turn = "The boiler was descaled", "Is the yard open at night?"
     old = {"created_at": launch.LONG_AGO}
-    a.http.post("/api/memory/remember", agent_id="monitor", content=routine, tags="routine", **old)
+    note = {"agent_id": "monitor", "content": routine, "tags": "routine", "general": True}
+    a.http.post("/api/memory/remember", **note, **old)
     said = [{"role": "user", "content": turn} | old]
     chat = {"agent_id": "writer", "session": "at night", "visibility": "global"}
-    b.http.post("/api/sessions/append", messages=said, **chat)
+    b.http.post("/api/sessions/append", messages=said, general=True, **chat)
     until(lambda: a.texts() == b.texts() == before | {routine, turn})
 
     for each in (a, b):
@@ -185,6 +186,7 @@ def test_a_resumed_watch_gets_what_was_shared_since_the_upgrade(mesh: dict[str, 
     for name, watch in launch.WATCHES.items():
         author, home = mesh[HOME[watch.author]], mesh[HOME[watch.agent]]
         common = {"agent_id": watch.author, "visibility": "global"} | launch.for_user(watch.user)
+        common["general"] = watch.user is None
         unwanted = f"The canteen serves soup to the {watch.author}"
         author.http.post("/api/memory/remember", content=unwanted, **common)
         author.http.post("/api/memory/remember", content=wanted[name], tags=watch.tags, **common)
@@ -226,7 +228,7 @@ def test_members_agree_on_a_contested_item_and_new_writes_win(mesh: dict[str, Me
 
     written = {"toll": "15 euros", "draft": "second thoughts"}
     for key, text in written.items():
-        launch.write_item(a.http, "researcher", launch.PLAN, key, text, None)
+        launch.write_item(a.http, "researcher", launch.PLAN, key, text, None, general=True)
     for key in ("motto", "venue"):
         launch.write_item(b.http, "writer", launch.PLAN, key, None, None)
     until(lambda: both_read(launch.PLAN, written))
@@ -299,7 +301,7 @@ def test_an_agent_continues_its_part_of_a_run(mesh: dict[str, Member]) -> None:
     a, b = mesh.values()
     for user, turns in launch.RUN_TURNS.items():
         new = f"The writer has nothing to add for {user or 'the team'}."
-        launch.append_turn(b.http, "writer", user, "assistant", new)
+        launch.append_turn(b.http, "writer", user, "assistant", new, general=user is None)
         earlier = [text for agent, _, text in turns if agent == "writer"]
         session = {"agent_id": "writer", "session": launch.RUN} | launch.for_user(user)
         assert transcript(b, **session) == [*earlier, new]

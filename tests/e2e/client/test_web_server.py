@@ -187,12 +187,9 @@ def check(outcome: Outcome, requests: int = REQUESTS) -> None:
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 def test_nobody_gets_the_words_of_another_and_none_become_general(node: Node, loop: str) -> None:
-    check(run(guide_program(), node, loop))
-
-
-def test_a_visitor_gets_the_words_of_a_user_if_the_block_inherits(node: Node) -> None:
     program = guide_program()
-    assert program.count(", inherit=False") == 1
-    outcome = run(program.replace(", inherit=False", ""), node, "asyncio")
-    assert outcome.report.begun_in_block > 0
-    assert any(markers(text) == {VISITOR} for _, text in outcome.leaks())
+    assert not re.search("require_user|inherit", program)
+    outcome = run(program, node, loop)
+    check(outcome)
+    if loop == "asyncio":  # it begins a request in the context of the previous one
+        assert outcome.report.begun_in_block > 0

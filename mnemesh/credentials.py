@@ -154,6 +154,8 @@ _PREDICATE = (
     r"\w+(?:ed|ing|ble|ly|al|ive|ous|ent|ory|ary)|(?:in)?(?:correct|valid|secure)|wrong|right|weak"
     r"|strong|empty|blank|set|unset|fine|ok|okay|good|bad|short|long|old|same|secret|safe|there"
     r"|here|gone|lost|reset|(?:un)?known|hidden|shown|stale|public|private|below|above|what|falsch"
+    r"|\w+where|missing|mismatch|forgotten|unique|simple|complex|random"
+    r"|\w+(?:ig|lich|isch)|(?:ab)?(?:ge|ver)\w+(?:en|t)|korrekt|sicher|unbekannt|schwach"
 )
 """What is said about a password, as opposed to the password."""
 

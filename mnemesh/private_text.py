@@ -1,8 +1,13 @@
 """Finds the text that a person has hidden with `<private>`.
 
-A tag without its closing tag hides the rest of the message, since the person may have forgotten to
-close it. But the same characters also stand for a hidden value in a log, and people write about the
-tag itself. An unclosed tag hides nothing if its surroundings show that it is one of those.
+A person may forget the closing tag. But the same characters also stand for a hidden value in a log,
+and people write about the tag itself. So the surroundings decide what an unclosed tag hides:
+
+| the tag                                                       | hides                    |
+|---------------------------------------------------------------|--------------------------|
+| touches the next word, or begins a sentence                   | the rest of the message  |
+| is in quotes, code or a log, or stands for a noun or a value  | nothing                  |
+| is anywhere else                                              | the rest of its sentence |
 """
 
 from __future__ import annotations
@@ -11,11 +16,31 @@ import re
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from mnemesh.credentials import Span
 
-_TAG = r"(?i)<\s{0,8}(?P<slash>/?)\s{0,8}private(?P<attributes>\s[^<>]{0,200})?>"
-_BEFORE_MENTION = r"""(?i)(?:[=(\[{"'“‘„«]|= |\b(?:the|a|an|as|tags?|elements?) )\Z"""
-_AFTER_MENTION = r"""(?i)[.,;)\]}?"'”’“»](?!\w)|\s(?:tag|element|marker|placeholder)s?\b"""
+TAG = r"(?i)<\s{0,8}(?P<slash>/?)\s{0,8}private(?P<attributes>\s[^<>]{0,200})?>"
+_QUOTES = ("``", '""', "''", "“”", "‘’", "„“", "«»", "「」")
+_UNSPACED = r"[\u0e00-\u0e7f\u3040-\u9fff\uac00-\ud7af]"
+"""Scripts in which a word can touch a tag that it does not belong to."""
+_BEFORE_MENTION = (
+    r"""(?i)(?:[=\[{"'“‘„«]|= |\b(?:tags?|elements?|balise|etiqueta|marcador|тег\w{0,3}) )\Z"""
+)
+_AFTER_MENTION = (
+    r"""(?i)[.,;:)\]}?"'”’“»*。，？](?![^\W_])|-\w|\s?(?:标签|標籤|タグ|태그)"""
+    r"|\s(?:tag|element|marker|placeholder|block|section|syntax|feature)s?\b"
+)
+_BEFORE_NOUN = (
+    r"(?i)\b(?:the|an?|as|to|in|from|of|with|about|is|was|does|did|can|use[sd]?|using|shows?"
+    r"|prints?|says?|type|write|see|why|what|when|if|that) \Z"
+)
+_AFTER_NOUN = (
+    r"(?i)\s*\Z| *\r?\n| (?:and|or|but|so|on|in|at|to|for|with|from|by|as|is|was|are|not|instead"
+    r"|around|before|after|when|if|here|there|everywhere|works?|means?|do|does|hides?|shows?)\b"
+)
+_BEFORE_SENTENCE = r"(?:\A[\s>*#-]*|[.!?。！？]\s*)\Z"
+_SENTENCE_END = r"(?<!\b[A-Z][a-z])(?=[.!?](?:\s|\Z))|(?=[\n。！？])|\Z"
 _TIME_OF_LOG = r"\d\d:\d\d:\d\d"
 NEAR_CHARS = 200
 """How far back a tag's line is read."""
@@ -27,47 +52,69 @@ def private_spans(text: str) -> list[Span]:
         return []
     spans = []
     unclosed: list[re.Match[str]] = []
-    for tag in re.finditer(_TAG, text):
-        if text[tag.start() - 1 : tag.start()] == "`" == text[tag.end() : tag.end() + 1]:
+    for tag in re.finditer(TAG, text):
+        if _is_named(text, tag):
             continue
         if not tag["slash"]:
             unclosed.append(tag)
         elif unclosed:
             spans.append((unclosed.pop().start(), tag.end()))
-    if (start := _first_real(text, unclosed)) is not None:
-        spans.append((start, len(text)))
-    outermost: list[Span] = []
-    for span in sorted(spans):
-        if not outermost or span[0] >= outermost[-1][1]:
-            outermost.append(span)
-    return outermost
+    merged: list[Span] = []
+    for start, end in sorted([*spans, *_hidden_by(text, unclosed)]):
+        if merged and start < merged[-1][1]:
+            start, earlier_end = merged.pop()
+            end = max(end, earlier_end)
+        merged.append((start, end))
+    return merged
 
 
 def without_tags(hidden: str) -> str:
     """The words of a hidden part."""
-    return re.sub(_TAG, "\n", hidden)
+    return re.sub(TAG, "\n", hidden)
 
 
-def _first_real(text: str, unclosed: list[re.Match[str]]) -> int | None:
-    """Where the first of the unclosed tags that is meant as a tag begins."""
+def _is_named(text: str, tag: re.Match[str]) -> bool:
+    """Whether a tag is alone in quotes, or is called a tag. It then is no part of a pair either."""
+    before = text[max(tag.start() - 4, 0) : tag.start()]
+    after = text[tag.end() : tag.end() + 8]
+    is_called_a_tag = before.lower() == "the " and re.match(r" tags?\b", after) is not None
+    return is_called_a_tag or before[-1:] + after[:1] in _QUOTES
+
+
+def _hidden_by(text: str, unclosed: list[re.Match[str]]) -> Iterator[Span]:
+    """What the unclosed tags hide."""
     fences = 0
     counted_to = 0
+    hidden_to = 0
     for tag in unclosed:
         fences += text.count("```", counted_to, tag.start())
         counted_to = tag.start()
         attributes = (tag["attributes"] or "").strip()
         if attributes and "=" not in attributes:  # a placeholder, such as `<private key>`
             continue
-        encloses_word = text[tag.end() : tag.end() + 1].isalnum()
-        if encloses_word or not (fences % 2 or _is_mention(text, tag)):
-            return tag.start()
-    return None
+        line = text[max(tag.start() - NEAR_CHARS, 0) : tag.start()].rpartition("\n")[2]
+        after = text[tag.end() : tag.end() + 20]
+        if after[:1].isalnum() and not re.match(_UNSPACED, after):
+            yield tag.start(), len(text)
+            return
+        if fences % 2 or _is_mention(line, after):
+            continue
+        if re.search(_BEFORE_SENTENCE, line) or line.rstrip().endswith(":"):
+            yield tag.start(), len(text)
+            return
+        if tag.start() >= hidden_to:
+            sentence_end = re.compile(_SENTENCE_END).search(text, tag.end())
+            assert sentence_end is not None  # the end of the text is one
+            hidden_to = sentence_end.start()
+            yield tag.start(), hidden_to
 
 
-def _is_mention(text: str, tag: re.Match[str]) -> bool:
-    """Whether a tag stands where a value or a noun would, in code or in a line of a log."""
-    line = text[max(tag.start() - NEAR_CHARS, 0) : tag.start()].rpartition("\n")[2]
+def _is_mention(line: str, after: str) -> bool:
+    """Whether a tag between these texts is in code or a log, or stands for a noun or a value."""
     is_in_code = line.count("`") % 2 == 1
-    if is_in_code or re.search(_BEFORE_MENTION, line[-12:]) or re.search(_TIME_OF_LOG, line):
-        return True
-    return re.compile(_AFTER_MENTION).match(text, tag.end()) is not None
+    is_in_log = re.search(_TIME_OF_LOG, line) and not re.search(r"[.!?] \Z", line)
+    is_indented_value = re.fullmatch(r"\s+[\w .-]+: ", line)
+    word = line[-16:]
+    is_noun = re.search(_BEFORE_NOUN, word) and re.match(_AFTER_NOUN, after)
+    has_sign = re.search(_BEFORE_MENTION, word) or re.match(_AFTER_MENTION, after)
+    return bool(is_in_code or is_in_log or is_indented_value or is_noun or has_sign)

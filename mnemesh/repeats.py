@@ -17,7 +17,12 @@ if TYPE_CHECKING:
 
 RUN_WORDS = 5
 MIN_CHARS = 3
-_TOO_COMMON = frozenset({"yes", "true", "false", "none", "null", "the", "and", "not"})
+_COMMON_WORDS = frozenset(
+    {"yes", "no", "true", "false", "none", "null", "ok", "okay", "fine", "good", "well", "sure"}
+    | {"hi", "hello", "thanks", "thank", "please", "help", "sorry", "right", "now", "too", "so"}
+    | {"the", "a", "and", "or", "not", "is", "it", "that", "this", "i", "you", "me", "what", "why"}
+)
+"""A sentence of these alone tells nothing, and any reply may have it."""
 _UNSPACED = r"\u0e00-\u0e7f\u3040-\u9fff"
 """Thai, Japanese and Chinese, in which each character counts as a word."""
 _WORD = rf"[{_UNSPACED}]|[^\W_{_UNSPACED}]+"
@@ -29,8 +34,9 @@ def fingerprints(hidden: str) -> Iterator[int]:
     """What a repetition of a text, or of a part of it, has in common with it."""
     for sentence in re.split(_SENTENCE_END, hidden):
         words = re.findall(_WORD, sentence)
-        letters = "".join(words).casefold()
-        if (len(letters) < MIN_CHARS and letters.isascii()) or letters in _TOO_COMMON:
+        letters = "".join(words)
+        is_too_short = len(letters) < MIN_CHARS and letters.isascii()
+        if is_too_short or all(word.casefold() in _COMMON_WORDS for word in words):
             continue
         codes = tuple(map(_code, words))
         for first in range(max(len(codes) - RUN_WORDS, 0) + 1):

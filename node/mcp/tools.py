@@ -147,14 +147,19 @@ async def _run(call: ToolCall, name: str, arguments: Mapping[str, Any]) -> ToolA
 # --- write ----------------------------------------------------------------------------------------
 
 
+_LABELS: Final = ("metadata", "tags")
+"""What a model writes beside a note. `remember` leaves these alone, as programs put ids there."""
+
+
 async def _remember(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     facts = given.get("facts")
     if isinstance(facts, dict) and "apply" in facts:
         raise InvalidInput("unknown field: facts.apply")  # facts need human approval
+    is_scrubbed = await call.scrub(given, *_LABELS)
     result: RememberResult | WithFacts = await call.run(writes.remember, _draft(call, given))
     if isinstance(result, RememberResult):
-        return await _stored(call, given, result)
-    stored = await _stored(call, given, result.stored)
+        return await _stored(call, given, result, is_scrubbed)
+    stored = await _stored(call, given, result.stored, is_scrubbed)
     proposed = [{"id": id_text(each.id), "status": each.status} for each in result.operations]
     text = f"{stored.text}\n{len(proposed)} facts are awaiting review"
     return ToolAnswer({**stored.fields, "operations": proposed}, text)
@@ -164,20 +169,21 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     items = given.get("memories")
     if not isinstance(items, list) or not 1 <= len(items) <= MAX_ITEMS:
         raise InvalidInput(f"memories must have 1 to {MAX_ITEMS} items")
+    scrubbed = [isinstance(each, dict) and await call.scrub(each, *_LABELS) for each in items]
     drafts = [_draft(call, each) if isinstance(each, dict) else each for each in items]
     outcomes: Sequence[Outcome] = await call.run(writes.remember_batch, {"memories": drafts})
     results = [
-        await _stored(call, draft, each)
+        await _stored(call, draft, each, is_scrubbed)
         if isinstance(each, RememberResult)
         else _failure(call, problems.body_of(each))
-        for draft, each in zip(drafts, outcomes, strict=True)
+        for draft, each, is_scrubbed in zip(drafts, outcomes, scrubbed, strict=True)
     ]
     lines = [f"{number}. {each.text}" for number, each in enumerate(results, 1)]
     return ToolAnswer({"results": [each.fields for each in results]}, "\n".join(lines))
 
 
 async def _update(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    is_scrubbed = await call.scrub(given, "content")
+    is_scrubbed = await call.scrub(given, "content", *_LABELS)
     memory = shown_fields(as_json(memory_info(call.services, await call.run(writes.modify, given))))
     (memory,) = fitting([memory], PAGE_TOKENS)
     text = f"changed\n{in_detail(memory, memory['agent'], call.zone)}"
@@ -207,7 +213,9 @@ def _draft(call: ToolCall, given: Mapping[str, Any]) -> dict[str, Any]:
     return with_ttl_seconds(draft) | {"scrub": True}
 
 
-async def _stored(call: ToolCall, draft: Mapping[str, Any], result: RememberResult) -> ToolAnswer:
+async def _stored(
+    call: ToolCall, draft: Mapping[str, Any], result: RememberResult, has_lost_labels: bool
+) -> ToolAnswer:
     """A stored memory without its content, which the caller has, and what it replaces.
 
     `merged` lists the fields that the call changed in a memory that already existed.
@@ -217,7 +225,8 @@ async def _stored(call: ToolCall, draft: Mapping[str, Any], result: RememberResu
     fields = {name: found[name] for name in names if name in found}
     replaced, lines = await confirmation(call, draft)
     heading = f"{'known already' if result.deduped else 'stored'}: {fields['id']}"
-    return ToolAnswer(fields | replaced, "\n".join([heading, *lines])).scrubbed_if(result.scrubbed)
+    answer = ToolAnswer(fields | replaced, "\n".join([heading, *lines]))
+    return answer.scrubbed_if(result.scrubbed or has_lost_labels)
 
 
 # --- read -----------------------------------------------------------------------------------------

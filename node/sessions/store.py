@@ -197,7 +197,6 @@ class Sessions:
             draft = replace(draft, captured_at=min(times, default=None))
         draft = replace(draft, sequence=key.key, abandons=True)
         given = [message_of(turn) for turn in turns]
-        wordings = wordings.beside(given)
         at = (turns[-1].created_at if turns else None) or context.now()
         activity = Activity(key, at, _harness_name(harness), 0)
         async with self.lock(key):
@@ -207,6 +206,7 @@ class Sessions:
             if guess is not None and len(guess.new) <= MAX_BATCH:
                 done = await self._append_as_guessed(activity, draft, turns, guess)
             if done is None:
+                wordings = wordings.beside(given)
                 if only_new:
                     keys = [turn.idempotency_key for turn in turns if turn.idempotency_key]
                     found = await context.db.read_committed(

@@ -41,7 +41,7 @@ class Comparison(NamedTuple):
 def message_of(turn: Turn) -> Message:
     """What a turn is compared by. Raises InvalidInput."""
     return Message(
-        field_digest(check_text(turn.text, "content")),
+        turn.digest or field_digest(check_text(turn.text, "content")),
         normal_label(turn.who, "who") or None,
         to_ms(turn.created_at) if turn.created_at else None,
         is_users=turn.role.casefold() in USERS,

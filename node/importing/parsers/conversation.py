@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from mnemesh.scrub import without_context
+from mnemesh.scrub import scrub, without_context
 from node.importing.parsers.content import first_of, speaker_of, without_citations
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.importing.parsers.record import (
@@ -70,7 +70,7 @@ def turns(
     is_personal: bool = False,
 ) -> Iterator[ReadResult]:
     """A piece for each message with text; `conversation` is an id that holds across files."""
-    about = {"title": title} if title and isinstance(title, str) else {}
+    about = {"title": scrub(title)} if title and isinstance(title, str) else {}
     unread: set[str] = set()
     sides = Sides()
     for number, given in enumerate(messages, 1):

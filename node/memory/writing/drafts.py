@@ -131,6 +131,8 @@ class Draft:
     """Whether no person has chosen to store it, so that `Scrubbing.drafts` scrubs it."""
     is_scrubbed: bool = False
     """Whether that has removed something."""
+    content_digest: bytes | None = None
+    """What stands for `content` in the source digest, if not its own digest; see `Wordings`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,11 +193,12 @@ class PreparedDraft:
         draft = self.draft
         if draft.source_id is None or draft.source_type in (CHUNK, ITEM):
             return None
-        texts = (self.content.given, *(json.dumps(getattr(draft, name)) for name in _DRAFT_FIELDS))
+        texts = tuple(json.dumps(getattr(draft, name)) for name in _DRAFT_FIELDS)
         if draft.previous_source_ids:
             expiry = draft.expires_at and draft.expires_at.timestamp()
             texts += (json.dumps(draft.file_tags), json.dumps([expiry, str(draft.ttl)]))
-        return b"".join(map(field_digest, texts))
+        of_content = draft.content_digest or field_digest(self.content.given)
+        return of_content + b"".join(map(field_digest, texts))
 
     @property
     def source_state(self) -> SourceState | None:

@@ -341,6 +341,7 @@ class Turn(msgspec.Struct, frozen=True):
     text: str
     created_at: datetime | None = None
     idempotency_key: str | None = None
+    digest: bytes | None = None  # what it is recognised by, if that is not the digest of `text`
 
 
 class Conversation(msgspec.Struct, frozen=True):
@@ -426,6 +427,7 @@ def turn_drafts(draft: Draft, turns: Sequence[Turn], sequence: str, first: int) 
         replace(
             draft,
             content=turn.text,
+            content_digest=turn.digest,
             type=TURN if draft.type == DEFAULT_TYPE else draft.type,
             who=turn.who,
             created_at=turn.created_at or draft.created_at,

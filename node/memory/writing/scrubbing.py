@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from mnemesh.scrub import REDACTED, Scrubber
+from mnemesh.scrub import REDACTED, Scrubber, without_credentials
 from node.memory.writing.drafts import Draft
 from storage.model import Owned
 from storage.text.question import USERS
@@ -21,6 +21,8 @@ INLINE_CHARS: Final = 1 << 14
 """Maximum characters that are scrubbed on the event loop (2 ms); more go to a thread."""
 MAX_FINGERPRINTS: Final = 200_000
 """Of all conversations; beyond this, those of the least recent ones are dropped."""
+MAX_NAMED_CHARS: Final = 500
+"""A longer value is not a credential as a whole."""
 MAX_CLEAN: Final = 100_000
 """Messages that are known to need no scrubbing, so that a resent history is not read again."""
 
@@ -107,21 +109,32 @@ class Scrubbing:
     async def fields(self, value: Any) -> Any:
         """A JSON value with all its texts scrubbed, as the parts of one note."""
         texts: list[Said] = []
-        _with_texts(value, lambda text: texts.append(Said(text)))
+        _with_texts(value, lambda text, name: texts.append(Said(_without_named(text, name))))
         scrubbed = iter(await self.messages(None, texts))
-        return _with_texts(value, lambda text: next(scrubbed).text or (text and REDACTED))
+        return _with_texts(value, lambda text, _: next(scrubbed).text or (text and REDACTED))
 
 
 def conversation_of(owner: Owned, sequence: str) -> Hashable:
-    """What tells the conversation of a turn from all others."""
-    return owner.agent_id, owner.user_id, sequence
+    """What tells the conversation of a turn from all others. A project's agents can share one."""
+    return owner.project_id, owner.user_id, sequence
 
 
-def _with_texts(value: Any, convert: Callable[[str], Any]) -> Any:
+def _with_texts(value: Any, convert: Callable[[str, object], Any], name: object = None) -> Any:
+    """The value with each text converted. `name` is its key, or the claim whose value it is."""
     if isinstance(value, str):
-        return convert(value)
+        return convert(value, name)
     if isinstance(value, dict):
-        return {name: _with_texts(each, convert) for name, each in value.items()}
+        names = {"value": value.get("claim_key") or value.get("claim")}
+        return {key: _with_texts(each, convert, names.get(key, key)) for key, each in value.items()}
     if isinstance(value, list):
-        return [_with_texts(each, convert) for each in value]
+        return [_with_texts(each, convert, name) for each in value]
     return value
+
+
+def _without_named(text: str, name: object) -> str:
+    """The text without a credential that only its name gives away, as `password` does."""
+    if not isinstance(name, str) or len(text) > MAX_NAMED_CHARS:
+        return text
+    prefix = f"{name}: "
+    named = without_credentials(prefix + text)
+    return named.removeprefix(prefix) if named.startswith(prefix + REDACTED) else text

@@ -8,11 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from typing import Annotated, Final
 
 from msgspec import UNSET, structs
 
-from mnemesh.client.chat import is_shortened, shortened
+from mnemesh.client.chat import is_shortened
 from node.access.tokens import Permission
 from node.api.inputs import (
     MAX_OFFSET,
@@ -38,12 +39,14 @@ from node.api.results import Count, Omittable, Result, Time, UsedLimit
 from node.api.route import MAX_IMPORT, Route
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.memory.operations.writes import MemoryInput, Message, make_draft, turns_of
+from node.memory.writing.drafts import FIELD_DIGEST
+from node.memory.writing.late_writes import marks_of
 from node.memory.writing.scrubbing import Said, Scrubbed, conversation_of
 from node.sessions import new_turns
 from node.sessions.operations.cursors import SessionCursor, write_cursor
 from node.sessions.store import session_key
 from node.sessions.summaries import Summary, summaries
-from node.sessions.wordings import Wordings
+from node.sessions.wordings import storable_turns
 from storage.errors import InvalidInput
 from storage.model import LAST_POSITION, Memory, MemoryId, Viewer, id_text, iso_time
 from storage.postgres.pool import Tx
@@ -289,19 +292,16 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
     if given.scrub:
         said = [Said(turn.text, turn.role) for turn in sent]
         scrubbed = await call.services.scrubbing.messages(conversation_of(draft, key.key), said)
-    max_bytes = call.services.writing.settings.max_bytes
-    turns = [
-        structs.replace(turn, text=shortened(each.text, turn.role, max_bytes))
-        for turn, each in zip(sent, scrubbed, strict=True)
-        if each.text
-    ]
+    writing = call.services.writing
+    mask = partial(marks_of(writing, key.agent_id, key.user_id).masked, size=FIELD_DIGEST)
+    turns, wordings = storable_turns(sent, scrubbed, writing.settings.max_bytes, mask)
     if given.idempotency_key is not None:
         turns = new_turns.with_keys(turns, key.key, given.idempotency_key)
     done = await call.services.sessions.append(
         key,
         draft,
         turns,
-        wordings=Wordings.of(sent, scrubbed, max_bytes),
+        wordings=wordings,
         only_new=given.only_new,
         by_time=given.by_time,
         position=given.position,

@@ -79,6 +79,10 @@ class OwnerMarks(msgspec.Struct, frozen=True):
         """Stands for a message with that text, anywhere in a session."""
         return self._hash("turn", session, digest)
 
+    def masked(self, digest: bytes, *, size: int) -> bytes:
+        """Stands for a digest against which nobody without the key may test a guess."""
+        return blake2b(digest, key=self.node_key, digest_size=size).digest()
+
     def _hash(self, *fields: object) -> bytes:
         data = msgspec.json.encode((self.agent_name, self.user_id, *fields))
         return blake2b(data, key=self.node_key, digest_size=MARK_BYTES).digest()

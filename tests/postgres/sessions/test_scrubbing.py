@@ -137,6 +137,66 @@ async def test_a_history_that_is_sent_again_is_recognised(edge, first_options):
     assert await texts(edge) == [*before, "And now?", "Nothing"]
 
 
+@pytest.mark.parametrize("is_forgotten", [False, True])
+async def test_a_reply_is_recognised_after_more_of_it_has_been_hidden(edge, is_forgotten):
+    history = ["I see <private>Dr Weiss</private> today", "Dr Weiss works in Hamburg.", "Ah", "Yes"]
+    reply_id = (await append(edge, "s", *history))["ids"][1]
+    if is_forgotten:
+        await post(edge, "memory/forget", id=reply_id)
+    before = await texts(edge)
+    await append(edge, "s", *history, "I move to <private>Hamburg</private> soon", "Good luck")
+    assert await texts(edge) == [*before, "I move to  soon", "Good luck"]
+
+
+async def test_a_window_is_recognised_by_a_node_that_has_lost_the_fingerprints(edge):
+    history = [TOLD, "Noted", "How do I log in?", f"Type {PASSWORD} there.", "Thanks", "Welcome"]
+    await append(edge, "s", *history)
+    edge.services.scrubbing._scrubbers.clear()  # as after a restart
+    again = await append(edge, "s", *history[2:], "And now?", "Nothing")
+    assert (len(again["ids"]), again["superseded"]) == (2, 0)
+    assert PASSWORD not in str(await contents(edge))
+
+
+async def test_a_turn_that_an_earlier_release_has_cut_at_a_mention_is_recognised(edge):
+    await append(edge, "s", "Hello", "Hi", "The log has user=", "Which log?", scrub=False)
+    history = ["Hello", "Hi", "The log has user=<private> in it", "Which log?", "Ours", "I see"]
+    again = await append(edge, "s", *history)
+    assert (len(again["ids"]), again["superseded"]) == (2, 0)
+
+
+async def test_a_colleagues_reply_under_the_same_key_loses_what_it_repeats(edge):
+    await post(edge, "projects", name="team")
+    for name in ("lead", "scout"):
+        await post(edge, "agents", name=name, project="team")
+    await append(edge, "run", TOLD, agent_id="lead")
+    reply = [{"role": "assistant", "content": f"I logged in with {PASSWORD} today"}]
+    await call(edge, "append", session="run", messages=reply, agent_id="scout")
+    assert await texts(edge, "run", agent_id="scout") == ["I logged in with [redacted] today"]
+
+
+async def test_a_models_metadata_and_facts_are_scrubbed(edge):
+    metadata = {"password": PASSWORD, "note": f"<private>{HIDDEN}</private> fine", "host": "db1"}
+    claim = {"entity": "Database", "aspect": "login", "value": PASSWORD}
+    facts = {"claims": [claim | {"claim_key": "password"}]}
+    answers = [
+        await tool(edge, "remember", {"content": "A note", "metadata": metadata}),
+        await tool(edge, "remember", {"content": "Another note", "facts": facts}),
+        await tool(edge, "propose_fact", claim | {"claim": "password"}),
+    ]
+    assert [each["scrubbed"] for each in answers] == [True] * 3
+    (memory, _) = await stored(edge)
+    kept = {"password": "[redacted]", "note": "fine", "host": "db1"}
+    assert json.loads(memory["metadata"]).items() >= kept.items()
+    assert PASSWORD not in (await edge.get("/api/ontology/proposals")).text
+
+
+async def test_the_title_of_an_imported_chat_is_scrubbed(served, tmp_path):
+    file = tmp_path / "chat.json"
+    file.write_text(json.dumps({"title": TOLD, "messages": said("Hello", "Hi")}))
+    await done(served, "import", str(file))
+    assert PASSWORD not in str(await stored(served))
+
+
 async def test_the_log_of_recalls_has_no_secret(edge):
     edge.configure(telemetry={"recall_qa_enabled": True})
     await post(edge, "memory/recall", query=TOLD)

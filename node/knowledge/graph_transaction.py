@@ -153,6 +153,14 @@ class GraphTransaction:
         ids = [each for each in proposal.memory_ids if source is not None and each != source.id]
         return await memories.by_ids(self.tx, ids, lock=True) if ids else []
 
+    async def _cited(self, proposal: Proposal) -> list[Memory]:
+        """The agent's own memories that the evidence names by `memory_id`."""
+        named = (each.get("memory_id") for each in proposal.evidence if isinstance(each, dict))
+        ids = [found for each in named if isinstance(each, str) and (found := find_id(each))]
+        rows = await memories.by_ids(self.tx, ids, lock=True) if ids else []
+        owner = self.agent.id, self.agent.project_id, self.agent.user_id
+        return [each for each in rows if (each.agent_id, each.project_id, each.user_id) == owner]
+
     async def _change(self, ready: PreparedChange, rows: BatchRows) -> Proposal:
         """Apply one change; returns its completed proposal."""
         proposal = ready.proposal
@@ -164,6 +172,9 @@ class GraphTransaction:
         stated_at = now if ready.is_new else proposal.created_at
         if source is not None:
             stated_at = source.created_at
+        found = [source, *await self._other_sources(proposal, source), *await self._cited(proposal)]
+        sources = {each.id: each for each in found if each is not None}
+        source = next(iter(sources.values()), None)
         change = OntologyChange(
             tx=self.tx,
             context=self.context,
@@ -181,7 +192,7 @@ class GraphTransaction:
             has_evidence=bool(proposal.evidence),
             statement=ready.statement,
             source=source,
-            other_sources=await self._other_sources(proposal, source),
+            other_sources=[*sources.values()][1:],
             new=self.new,
         )
         result = await CHANGES[proposal.operation](change, ready.payload)
@@ -190,7 +201,7 @@ class GraphTransaction:
             status=APPLIED,
             settled_by=actor,
             result=result,
-            memory_ids=tuple(sorted({*proposal.memory_ids, *change.texts})),
+            memory_ids=tuple(sorted({*proposal.memory_ids, *sources, *change.texts})),
             updated_at=now,
         )
         if not ready.is_new:

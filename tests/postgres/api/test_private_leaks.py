@@ -101,6 +101,10 @@ async def seed_private_memories(edge):
     for value in ("red", "blue"):
         claim = SLOT | {"value": f"{value} {SECRET}"}
         proposal = await derive("/api/ontology/proposals", "set_claim_value", **claim)
+    cited = [{"memory_id": plain["id"], "quote": SECRET}]
+    claim = SLOT | {"value": f"It has a {SECRET}"}
+    change = {"operation": "add_claim_value", "payload": claim, "evidence": cited}
+    await post("/api/ontology/operations/apply", **change)
     quote = {"predicate": "believes", "content": SECRET, "speaker": "Adele"}
     await post("/api/ontology/assertions", entity="Harbour", **quote, **source)
 

@@ -63,7 +63,7 @@ def user_for(use: Use, named: str | None, *, is_required: bool) -> Choice:
     if user_id is not None:
         return Choice(user_id)
     check_call_for_nobody(use, is_required=is_required)
-    return Choice(is_general=is_without_user())
+    return Choice(acting_user(None, use), is_general=is_without_user())
 
 
 def check_call_for_nobody(use: Use, *, is_required: bool) -> None:

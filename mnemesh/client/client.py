@@ -71,6 +71,7 @@ from mnemesh.client.connection import (
 )
 from mnemesh.client.conversations import (
     BLOCK,
+    VISITOR,
     Use,
     acting_user,
     check_missing_user,
@@ -261,7 +262,7 @@ class Client(ItemCalls, SessionCalls):
             users = self._chosen(use, user_id, general, all_users)
             has_choice = users != _GENERAL
             route = UserConnection(self._shared, users if has_choice else None, self._agent_id)
-        is_for_nobody = users is None or users.user_id is None
+        is_for_nobody = users is None or users.user_id in (None, VISITOR)
         if is_for_nobody and not (drafts and all(each.user_id for each in drafts)):
             check_missing_user(use, is_required=route.destination.require_user)
         return route

@@ -39,6 +39,9 @@ from mnemesh.client.exceptions import InvalidArgument, UserRequired
 Use: TypeAlias = Literal["read", "store", "change"]
 """What a call does with memories. A change concerns those that exist, as `forget` does."""
 
+VISITOR: Final = "mnemesh:visitor"
+"""The user id of everyone who is not logged in. The node stores nothing for it."""
+
 
 class Conversation(NamedTuple):
     """The key and the end user of a `conversation` block; None for one that is not set."""
@@ -76,7 +79,7 @@ def conversation(
 
     `user_id`: every client and adapter that names no user acts for this one, as with `for_user`.
     A call that names another user, or asks for `all_users`, raises InvalidArgument. None stands for
-    a visitor, who reads general memories and stores nothing.
+    a visitor, who reads the general memories that are global, and changes nothing.
     `key`: the session in which adapters store their turns.
     `inherit`: a block without the argument `user_id` keeps the user and the key of the blocks and
     runs around it, unless this is False. A block with that argument always starts afresh.
@@ -144,8 +147,10 @@ def _value_of(block: Block | None) -> str | None:
 def acting_user(named: str | None, use: Use, *, all_users: bool = False) -> str | None:
     """The user of a call that names this one or none. Raises InvalidArgument."""
     block = BLOCK.get()
-    if block is None or block.value is None:
+    if block is None or block.is_general:
         return named
+    if block.value is None:
+        return named if named is not None or all_users or use == "store" else VISITOR
     if block.is_open():
         if all_users or named not in (None, block.value):
             raise InvalidArgument(

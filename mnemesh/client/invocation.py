@@ -14,6 +14,7 @@ from mnemesh.client.api_fields import api_field
 from mnemesh.client.arguments import json_value
 from mnemesh.client.connection import Route, UserConnection
 from mnemesh.client.conversations import (
+    VISITOR,
     Use,
     acting_user,
     check_missing_user,
@@ -101,7 +102,7 @@ def _for_acting_user(
     if user_id is None and use != "read" and is_without_user():
         users = msgspec.structs.replace(users, is_general=True)
         return UserConnection(connection.connection, users, connection.agent), fields
-    if user_id is None and operation not in NEEDS_NO_USER and not _says_whose(fields):
+    if user_id in (None, VISITOR) and operation not in NEEDS_NO_USER and not _says_whose(fields):
         check_missing_user(use, is_required=connection.destination.require_user)
     if user_id == named:
         return connection, fields
@@ -134,8 +135,9 @@ def _says_whose(fields: Mapping[str, Any]) -> bool:
 
 
 def _has_user_or_mark(memory: object) -> bool:
+    """The line of an export, which has an id, counts as marked."""
     if isinstance(memory, Mapping):
-        return bool(memory.get("user_id") or memory.get("to_user") or memory.get("general"))
+        return any(memory.get(name) for name in ("user_id", "to_user", "general", "id"))
     return bool(getattr(memory, "user_id", None))
 
 

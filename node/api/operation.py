@@ -30,6 +30,7 @@ import trio
 from prometheus_client import Histogram
 
 from gossip.drivers.members.roster_exchange import own_name
+from mnemesh.client.conversations import VISITOR
 from node.access.authority import (
     AUTHENTICATED,
     OPEN,
@@ -43,6 +44,7 @@ from node.access.authority import (
 from node.access.refusals import AccessDenied
 from node.access.tokens import ROLES, Permission
 from node.agents.node_names import find_node
+from node.agents.user_guard import UserRequired
 from node.api.inputs import Input
 from node.api.route import Reply, Route
 from node.process.barrier import Barrier
@@ -156,8 +158,9 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
 
     @property
     def serves_user(self) -> bool:
-        """Whether an agent calls it for its user, as opposed to an officer who asks about one."""
-        return self.need in _OF_AGENTS
+        """Whether an agent calls it for its user, as opposed to an officer or a dry run."""
+        is_dry_run = self.reads_only and self.need == Permission.REMEMBER
+        return self.need in _OF_AGENTS and not is_dry_run
 
     @property
     def runs_on_reader(self) -> bool:
@@ -262,6 +265,7 @@ def _input_type(handler: FunctionType) -> type[Input]:
 
 
 _ON_READER: Final = (OPEN, AUTHENTICATED, Permission.RECALL, Permission.DIAGNOSTICS)
+_WRITING: Final = (Permission.REMEMBER, Permission.MODIFY)
 _OF_AGENTS: Final = ROLES["agent"]
 _WITHOUT_DATABASE: Final = (OPEN, Permission.DIAGNOSTICS)
 
@@ -495,6 +499,8 @@ class Call(msgspec.Struct, frozen=True):
 
     def _with_users(self, agent: AgentProfile) -> AgentProfile:
         users = self.users
+        if users.user_id == VISITOR and self.operation.need in _WRITING:
+            raise UserRequired("a visitor stores nothing; name the user of this write")
         is_first = users.user_id is not None and not agent.serves_users
         if is_first and self.operation.serves_user and self.services.agents.get(agent.id):
             self.services.user_guard.note(agent.id)

@@ -10,7 +10,7 @@ from uuid import uuid4
 import click
 
 from mnemesh.types import HitFilters
-from node.cli.calls import AGENT, Answer, argument, calls, flag, calls_long, option
+from node.cli.calls import AGENT, Answer, argument, calls, calls_long, flag, option
 from node.cli.command_group import CommandGroup, Failure, agent_option, cursor_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import AS_OF, given_filters, hit_filter_options

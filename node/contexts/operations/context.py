@@ -10,6 +10,7 @@ from msgspec import UNSET
 from pydantic import BeforeValidator, Field
 
 from mnemesh.client.chat import prompt_text
+from mnemesh.client.conversations import VISITOR
 from node.access.tokens import Permission
 from node.api.inputs import (
     WHOLE,
@@ -262,6 +263,8 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
     searched = await search_for_prompt(call, recall_input, hidden, followed)
     found = searched.recalls[0]
     may_write = Permission.REMEMBER in call.credential.permissions and services.agents.get(agent.id)
+    if agent.user_id == VISITOR:
+        may_write = False
     if key is not None and session is None and may_write:
         session = await _start_if_possible(call, key)
 

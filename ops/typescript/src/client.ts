@@ -1,6 +1,6 @@
 import { environment, workspaceNode } from "#local";
 
-import { actingUser, checkMissingUser, hasOutlivedBlock, isWithoutUser } from "./conversation.js";
+import { actingUser, checkMissingUser, hasOutlivedBlock, isWithoutUser, VISITOR } from "./conversation.js";
 import { InvalidArgument } from "./errors.js";
 import { ROUTES, WATCH_ROUTE } from "./generated/routes.js";
 import type * as types from "./generated/types.js";
@@ -319,11 +319,11 @@ function lineInConversation(line: Fields | null, use: Use): Fields | null {
   return acting === named ? line : { ...line, to_user: acting };
 }
 
-/** Whether a call has a user or the mark `general`, or is a batch or an import in which each memory has one of these. */
+/** Whether a call has a user or the mark `general`, or is a batch or an import in which each memory has one of these or is exported. */
 function saysWhose({ user_id, general, lines, memories }: Fields): boolean {
-  if (user_id || general) return true;
+  if ((user_id && user_id !== VISITOR) || general) return true;
   const batch = lines ?? memories;
-  return Array.isArray(batch) && batch.every((each) => each?.user_id || each?.to_user || each?.general);
+  return Array.isArray(batch) && batch.every((each) => each?.user_id || each?.to_user || each?.general || each?.id);
 }
 
 /** The user's words in a prompt. Pictures and files stay here, since they would not be searched for. */

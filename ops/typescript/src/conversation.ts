@@ -18,7 +18,7 @@ export interface Conversation {
 export interface ConversationOptions {
   /** The key of the session, which `currentConversation` gives to the code that stores turns. */
   key?: string | undefined;
-  /** The end user. With `undefined` or `null` the block is a visitor's, who reads general memories and stores nothing. */
+  /** The end user. With `undefined` or `null` the block is a visitor's, who reads what all users read. */
   user_id?: string | null | undefined;
   /** With false, a block without the option `user_id` ignores the blocks around it too. Default: true. */
   inherit?: boolean | undefined;
@@ -51,6 +51,9 @@ class Block {
     this.#hasEnded = true;
   }
 }
+
+/** The user id of everyone who is not logged in. The node stores nothing for it. */
+export const VISITOR = "mnemesh:visitor";
 
 const storage = asyncStorage<{ key: Block | undefined; user: Block | undefined }>();
 let hasHadUser = false;
@@ -134,7 +137,8 @@ export function currentConversation(): Conversation {
 /** The user of a call with these fields. Throws if they name another than the open conversation's. */
 export function actingUser({ user_id, all_users }: Fields, use: Use): unknown {
   const block = storage.getStore()?.user;
-  if (block?.value === undefined) return user_id;
+  if (block === undefined || block.isGeneral) return user_id;
+  if (block.value === undefined) return user_id != null || all_users || use === "store" ? user_id : VISITOR;
   if (!block.isOpen) {
     const isLateWrite = user_id == null && !all_users && use !== "read";
     return isLateWrite ? block.value : user_id;

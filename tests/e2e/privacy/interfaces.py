@@ -6,8 +6,9 @@ Every way returns its answer as text, and raises `UserMissing` if it is refused 
 from __future__ import annotations
 
 import json
+import re
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass
 from uuid import uuid4
 
@@ -15,6 +16,7 @@ import httpx
 
 import mnemesh
 from mnemesh.client import UserRequired
+from mnemesh.client.conversations import VISITOR
 from tests.support.mcp_calls import HEADERS
 from tests.support.typescript import environment
 
@@ -35,6 +37,11 @@ class Caller:
     @property
     def user(self):
         return {} if self.user_id is None else {"user_id": self.user_id}
+
+    @property
+    def login(self):
+        """What a web server knows of the caller."""
+        return None if self.user_id == VISITOR else self.user_id
 
     @property
     def fields(self):
@@ -135,8 +142,10 @@ class Python(Interface):
         self.client = running.enter_context(mnemesh.open(node.workspace))
 
     def call(self, caller, method, *arguments, **options):
-        is_general = caller.is_general
-        with mnemesh.without_user() if is_general else mnemesh.conversation(user_id=caller.user_id):
+        block = (
+            nullcontext() if caller.user_id is None else mnemesh.conversation(user_id=caller.login)
+        )
+        with mnemesh.without_user() if caller.is_general else block:
             try:
                 return repr(getattr(self.client, method)(*arguments, **options))
             except UserRequired as error:
@@ -184,7 +193,8 @@ class TypeScript(Interface):
         running.callback(program.kill)
 
     def call(self, caller, method, *arguments):
-        line = {"method": method, "arguments": arguments} | vars(caller)
+        line = {"method": method, "arguments": arguments, "is_general": caller.is_general}
+        line["block"] = {} if caller.user_id is None else {"user_id": caller.login}
         print(json.dumps(line), file=self.program.stdin, flush=True)
         answer = self.program.stdout.readline()
         assert answer, f"the program has failed at {line}"
@@ -262,7 +272,7 @@ class Commands(Interface):
     def run(self, *words):
         done = self.node.command(*words)
         output = done.stdout + done.stderr
-        if "serves users, and this write names none" in output:
+        if re.search("this write names none|a visitor stores nothing", output):
             raise UserMissing(output)
         assert done.returncode == 0, output
         return output

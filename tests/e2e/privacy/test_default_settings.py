@@ -17,6 +17,7 @@ import pytest
 import trio
 
 from mnemesh import hook
+from mnemesh.client.conversations import VISITOR
 from ops.mesh.mesh_run import wait_until
 from tests.e2e.privacy.interfaces import (
     A2a,
@@ -36,9 +37,10 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 USERS = [Caller("ada"), Caller("Ada"), Caller("bob@example.org")]
 NOBODY = Caller()
-"""A visitor, or a user whose id the program has lost."""
+"""The agent's developer, or a user whose id the program has lost."""
+ANONYMOUS = Caller(VISITOR)
 GENERAL = Caller(is_general=True)
-READERS = [*USERS, NOBODY]
+READERS = [*USERS, ANONYMOUS, NOBODY]
 MARKER = re.compile(r"marker\d+x", re.IGNORECASE)
 SENTENCES = (
     "Harbour uses {}.",
@@ -76,7 +78,7 @@ def write_everything(interfaces, chance):
         (interface, way, caller, visibility)
         for interface in interfaces
         for way in interface.writes()
-        for caller in (*chance.sample(USERS, 2), NOBODY, GENERAL)
+        for caller in (*chance.sample(USERS, 2), chance.choice([ANONYMOUS, NOBODY]), GENERAL)
         for visibility in (None, *chance.sample(way.visibilities, bool(way.visibilities)))
     ]
     chance.shuffle(calls)
@@ -90,7 +92,7 @@ def write_everything(interfaces, chance):
             was_refused = False
         except UserMissing:
             was_refused = True
-        assert was_refused == (caller == NOBODY), (str(interface), way, caller)
+        assert was_refused == (caller in (ANONYMOUS, NOBODY)), (str(interface), way, caller)
         is_global = (visibility or default) == "global"
         written[marker] = Written(interface, way.write.__name__, caller, is_global, was_refused)
     return written

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 import mnemesh
-from mnemesh.client import UserRequired
+from mnemesh.client import Refused, UserRequired
+from mnemesh.client.conversations import VISITOR
 from node.access.tokens import Permission
 from node.api.table import OPERATIONS
 from tests.support.a2a_calls import refused_for, task
@@ -184,3 +185,37 @@ async def test_the_python_client_raises_the_nodes_refusal_and_gives_the_mark(por
         with mnemesh.without_user():
             await client.for_user("ada").remember("Her words")
     assert [row["user_id"] for row in await stored(port.edge)].count("ada") == 1
+
+
+async def test_a_dry_run_for_a_user_changes_nothing(served, tmp_path):
+    file = tmp_path / "note.txt"
+    file.write_text("Her words")
+    assert (await run(served, "import", str(file), "--user", "ada", "--dry-run")).exit_code == 0
+    assert not await is_refused(served)
+
+
+async def test_the_lines_of_an_export_need_no_mark(port):
+    await remember(port.edge, "The shop is new")
+    async with port.client() as client:
+        with mnemesh.conversation(user_id="ada"):
+            await client.remember("Her words")
+        lines = [each.to_dict() for each in await client.api.export_memories(all_users=False)]
+        assert (await client.api.import_memories(lines)).deduped == 1
+
+
+async def test_a_visitor_reads_what_every_user_reads_and_changes_nothing(port):
+    edge = port.edge
+    shared = await remember(edge, "The price of a room is 90")
+    await remember(edge, "The price that we pay is 40", visibility="private")
+    async with port.client() as client:
+        with mnemesh.conversation(user_id=None):
+            assert [each.id for each in (await client.recall("price")).hits] == [shared["id"]]
+            assert "40" not in (await client.context("the price", session="s")).text
+            assert len((await client.api.list()).memories) == 1
+            with pytest.raises(Refused, match="not found"):
+                await client.forget(shared["id"])
+            with pytest.raises(UserRequired):
+                await client.remember("A visitor's words")
+    assert await is_refused(edge, user_id=VISITOR)
+    assert len(await stored(edge)) == 2
+    assert (await edge.get("/api/users")).json()["users"] == []

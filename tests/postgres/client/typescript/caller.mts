@@ -6,7 +6,7 @@ import { conversation, Mnemesh, UserRequired, withoutUser } from "mnemesh";
 interface Call {
   method: string;
   arguments: unknown[];
-  user_id: string | null;
+  block: { user_id?: string | null };
   is_general: boolean;
 }
 
@@ -17,7 +17,7 @@ const api = memory.api as unknown as typeof client;
 function make(call: Call): Promise<unknown> {
   const owner = call.method in client ? client : api;
   const work = () => owner[call.method]!(...call.arguments);
-  return call.is_general ? withoutUser(work) : conversation({ user_id: call.user_id }, work);
+  return call.is_general ? withoutUser(work) : conversation(call.block, work);
 }
 
 for await (const line of createInterface({ input: process.stdin })) {

@@ -69,8 +69,8 @@ def script() -> BaseChatModel:
 def main(workspace: str | Path | None = None, agent: str | None = None) -> list[str]:
     """Ask twice for Ann; returns the texts of all messages. The store has the second answer."""
     with (
-        BlockingClient(workspace, agent=agent, require_user=True) as client,
-        MnemeshStore(workspace, agent=agent, require_user=True) as store,
+        BlockingClient(workspace, agent=agent) as client,
+        MnemeshStore(workspace, agent=agent) as store,
         conversation(user_id="ann"),
     ):
         graph = build(script(), client, store)

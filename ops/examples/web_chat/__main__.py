@@ -30,7 +30,7 @@ async def main() -> None:
     key = os.environ.get("OPENAI_API_KEY")
     headers = {"Authorization": f"Bearer {key}"} if key else {}
     async with (
-        mnemesh.open_async(given.memory, require_user=True) as memory,
+        mnemesh.open_async(given.memory) as memory,
         httpx.AsyncClient(base_url=given.base_url, headers=headers, timeout=120) as api,
     ):
         app = Chat(memory, api, given.model).app()

@@ -24,7 +24,7 @@ ALLERGY = "I'm allergic to wool"
 
 async def talk(address: str, chat: ChatServer) -> None:
     async with (
-        open_client(address, require_user=True) as memory,
+        open_client(address) as memory,
         httpx.AsyncClient(base_url=chat.url) as api,
     ):
         site = httpx.ASGITransport(Chat(memory, api, "scripted").app())

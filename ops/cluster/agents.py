@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import httpx
 
-from mnemesh.client import BlockingClient, ClientError
+from mnemesh.client import BlockingClient, ClientError, without_user
 from node.cli.command_group import Failure
 from node.cli.node_api import Node
 from ops.chaos.journal import Act, Call, Journal, Result
@@ -76,12 +76,13 @@ class Agents:
         return Node(",".join(each.url for each in self._cluster.balancers), self._cluster.token)
 
     def write_port(self) -> None:
-        with BlockingClient(
+        client = BlockingClient(
             [f"tls:{HOST}:{each.agent_port}" for each in self._cluster.balancers],
             agent=WRITER,
             token=self._cluster.token,
             fingerprint=self.client().get("/api/node")["fingerprint"],
-        ) as client:
+        )
+        with client, without_user():
             self._write("port", lambda text: client.remember(text, project=PROJECT).id)
 
     def write_http(self) -> None:
@@ -221,7 +222,8 @@ class Agents:
 
 
 def _remember(client: Node, agent: str, user_id: str | None, text: str) -> str:
-    body = {"content": text, "agent_id": agent, "project": PROJECT, "user_id": user_id}
+    whose = {"general": True} if user_id is None else {"user_id": user_id}
+    body = {"content": text, "agent_id": agent, "project": PROJECT, **whose}
     return str(client.post("/api/memory/remember", body)["id"])
 
 

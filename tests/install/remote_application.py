@@ -43,7 +43,8 @@ async def with_asyncio():
     async with mnemesh.AsyncClient(ADDRESS, **ACCESS) as client:
         yield "asyncio", (await client.recall(QUESTION)).hits[0].content
         session = MnemeshSession("chat", client)
-        await session.add_items([{"role": "user", "content": NOTE}])
+        with mnemesh.without_user():
+            await session.add_items([{"role": "user", "content": NOTE}])
         yield "openai", (await session.get_items())[0]["content"]
 
 
@@ -58,7 +59,7 @@ def with_extras():
 
     with mnemesh.BlockingClient(ADDRESS, **ACCESS) as client:
         yield "langchain", MnemeshRetriever(client=client).invoke(QUESTION)[0].page_content
-    with MnemeshStore(ADDRESS, **ACCESS) as store:
+    with MnemeshStore(ADDRESS, **ACCESS) as store, mnemesh.without_user():
         store.put(("notes",), "deploys", {"text": NOTE})
         yield "langgraph", store.search(("notes",), query=QUESTION)[0].value["text"]
 

@@ -60,13 +60,16 @@ async def test_a_store_requires_a_user_with_any_kind_of_client(port: Port, given
     await with_client(port, work, require_user=True)
 
 
-async def test_after_its_block_a_store_writes_for_the_user_and_reads_for_nobody(port) -> None:
+async def test_after_its_block_a_store_writes_for_the_user_and_cannot_read(port) -> None:
     def work(client: BlockingClient) -> None:
         store = MnemeshStore(client)
         hers = MnemeshStore(client, user_id="ann")
         hers.put(NOTES, "old", {})
         batch = [GetOp(NOTES, "old"), PutOp(NOTES, "old", None)]
-        assert after_block()(asyncio.run, store.abatch(batch)) == [None] * 2
+        with pytest.raises(UserRequired, match="outside the `conversation` block"):
+            after_block()(asyncio.run, store.abatch(batch))
+        assert hers.get(NOTES, "old") is not None
+        after_block()(asyncio.run, store.adelete(NOTES, "old"))
         after_block()(asyncio.run, store.aput(NOTES, "new", {}))
         assert [each.key for each in hers.search(NOTES)] == ["new"]
         assert store.search(NOTES) == []
@@ -105,7 +108,10 @@ async def test_a_block_in_an_abandoned_generator_does_not_reopen_in_a_thread(por
             async for found in documents:
                 assert len(found) == 1
                 break
-            assert retriever.invoke("insulin") == await retriever.ainvoke("insulin") == []
+            with pytest.raises(UserRequired):
+                retriever.invoke("insulin")
+            with pytest.raises(UserRequired):
+                await retriever.ainvoke("insulin")
             await documents.aclose()
 
         asyncio.run(two_jobs())

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 import mnemesh
-from mnemesh import AsyncClient, BlockingClient, Conversation, InvalidArgument
+from mnemesh import AsyncClient, BlockingClient, Conversation, InvalidArgument, UserRequired
 from mnemesh.adapters.langchain import MnemeshRetriever
 from mnemesh.adapters.langgraph import MnemeshStore
 from mnemesh.adapters.openai_agents import MnemeshSession
@@ -53,13 +53,14 @@ async def test_every_way_to_store_acts_for_the_user(port: Port) -> None:
             await api.import_memories([{"content": "line"}])
         stored = await owners(port)
         assert (len(stored), set(stored.values())) == (8, {"ann"})
-        await agent.remember("afterwards")
-        assert (await owners(port))["afterwards"] is None
+        with pytest.raises(UserRequired):
+            await agent.remember("afterwards")
+        assert await owners(port) == stored
 
 
 async def test_reads_see_the_user_and_the_general_memories(port: Port) -> None:
     async with port.client() as client:
-        for user_id in ("ann", "ben", None):
+        for user_id in (None, "ann", "ben"):
             await client.remember(f"Tea of {user_id}", user_id=user_id)
         with mnemesh.conversation(user_id="ann"):
             hits = {each.content for each in (await client.recall("tea")).hits}
@@ -89,8 +90,6 @@ async def test_a_call_for_another_user_is_refused(port: Port) -> None:
             ):
                 with pytest.raises(InvalidArgument, match="inside a conversation of one user"):
                     await call()
-            with pytest.raises(InvalidArgument), mnemesh.conversation(user_id="ben"):
-                await client.remember("a")
             planted = {"content": "a", "user_id": "ben"}
             assert (await client.remember_batch([planted]))[0].fault is not None
             await client.api.remember_batch([planted])
@@ -111,8 +110,16 @@ async def test_a_general_memory_can_be_stored_from_inside(port: Port) -> None:
     assert await owners(port) == {"general": None, "bound": "ann", "hers again": "ann"}
 
 
-def test_an_inner_block_keeps_what_it_leaves_out() -> None:
-    with mnemesh.conversation("outer"), mnemesh.conversation(user_id="ann") as both:
+def test_an_inner_block_with_a_user_starts_afresh() -> None:
+    with mnemesh.conversation("outer", user_id="ann") as outer:
+        for user_id in ("ann", "ben", None):
+            with mnemesh.conversation(user_id=user_id) as inner:
+                assert inner == Conversation(None, user_id)
+        assert mnemesh.current_conversation() == outer
+
+
+def test_an_inner_block_without_a_user_keeps_what_it_leaves_out() -> None:
+    with mnemesh.conversation("outer", user_id="ann"), mnemesh.conversation() as both:
         assert both == Conversation("outer", "ann")
         with pytest.raises(ZeroDivisionError), mnemesh.conversation("inner") as inner:
             divmod(1, 0)
@@ -134,10 +141,14 @@ async def test_concurrent_blocks_do_not_mix(port: Port) -> None:
                     tasks.start_soon(client.remember, f"{user_id} {number}")
             await in_thread(port, lambda blocking: blocking.remember(f"{user_id} in a thread"))
 
+    async def store_general(client) -> None:
+        with mnemesh.without_user():
+            await client.remember("None")
+
     async with port.client() as client, trio.open_nursery() as requests:
         for user_id in ("ann", "ben"):
             requests.start_soon(serve, client, user_id)
-        requests.start_soon(client.remember, "None")
+        requests.start_soon(store_general, client)
     stored = await owners(port)
     assert len(stored) == 13
     assert all(text.startswith(str(user_id)) for text, user_id in stored.items())
@@ -184,7 +195,7 @@ async def test_the_batches_of_a_store_keep_concurrent_users_apart(port: Port, ki
         return await asyncio.gather(
             serve(mnemesh.conversation(user_id="ann"), "ann"),
             serve(running_for("ben"), "ben"),
-            serve(mnemesh.conversation("key alone"), "None"),
+            serve(mnemesh.without_user(), "None"),
         )
 
     assert await trio.to_thread.run_sync(asyncio.run, together()) == ["ann", "ben", "None"]

@@ -13,7 +13,6 @@ import trio
 import mnemesh
 from mnemesh import AsyncClient, BlockingClient, Conversation, InvalidArgument, UserRequired
 from mnemesh.adapters.langgraph import MnemeshStore
-from mnemesh.client import conversations
 from mnemesh.client.conversations import default_user, running_for, storing_key, storing_user
 from mnemesh.client.invocation import NEEDS_NO_USER
 from mnemesh.generated.blocking_operations import BlockingApi
@@ -162,62 +161,52 @@ def test_a_generator_that_runs_in_fresh_contexts_is_refused(no_node) -> None:
 def test_a_closed_without_user_permits_nothing(no_node) -> None:
     with mnemesh.without_user():
         of_next_request = contextvars.copy_context()
-    with pytest.raises(UserRequired, match="outside the block"):
+    with pytest.raises(UserRequired, match="has no user"):
         of_next_request.run(no_node.remember, "I take lithium")
 
 
-async def test_a_process_with_users_warns_once_of_a_memory_for_nobody(port, caplog, monkeypatch):
-    monkeypatch.setattr(conversations, "_has_had_user", False)
-    monkeypatch.setattr(conversations, "_given_warnings", set())
-
-    def warnings() -> int:
-        return caplog.text.count("stored without a user")
-
+async def test_a_process_with_users_refuses_a_memory_for_nobody(port: Port) -> None:
     async with port.client() as client:
+        notes = await (await client.project("clinic")).agent("notes")  # it never gets a user
         with mnemesh.conversation("a key alone"):
-            await client.remember("before any user")
+            await notes.remember("before any user")
         with mnemesh.conversation(user_id="ann"):
             await client.remember("hers")
         with mnemesh.without_user():
-            await client.remember("on purpose")
-        await client.recall("a read")
-        assert warnings() == 0
-        await client.append_turns("chat", HELLO)
-        assert warnings() == 1
-        await client.remember("lost")
-        assert warnings() == 1
+            await notes.remember("on purpose")
+        await notes.recall("a read")
+        with pytest.raises(UserRequired, match="this process serves users"):
+            await notes.append_turns("chat", HELLO)
+        with pytest.raises(UserRequired, match="this process serves users"):
+            await notes.remember("lost")
+    assert await owners(port) == {"before any user": None, "hers": "ann", "on purpose": None}
 
 
-async def test_a_closed_block_reads_nothing_of_its_user(port: Port) -> None:
-    def read(client: BlockingClient) -> str:
-        answers = [
-            mnemesh.current_conversation(),
-            default_user(),
-            client.recall("lithium"),
-            client.list(),
-            client.context("lithium"),
-            client.search_items(),
-            client.api.export_memories(all_users=False),
-            client.api.list_sessions(),
-            client.api.forget(query="I take lithium"),
-            client.start_session("ticket").summary,
-            client.end_session("ticket").summary,
-            client._call(_users_of_watch),
-        ]
-        return repr(answers)
+async def test_the_reads_of_a_closed_block_are_refused(port: Port) -> None:
+    def read(client: BlockingClient) -> None:
+        assert (mnemesh.current_conversation(), default_user()) == (Conversation(), None)
+        for call in (
+            lambda: client.recall("lithium"),
+            client.list,
+            lambda: client.context("lithium"),
+            client.search_items,
+            lambda: client.api.export_memories(all_users=False),
+            client.api.list_sessions,
+            lambda: client.api.forget(query="I take lithium"),
+            lambda: client._call(_users_of_watch),
+        ):
+            with pytest.raises(UserRequired, match="outside the `conversation` block"):
+                call()
+        assert client.start_session("ticket").summary is None
+        assert client.end_session("ticket").summary is None
 
-    def work(client: BlockingClient) -> str:
-        client.remember("Lithium needs a prescription")
+    def work(client: BlockingClient) -> None:
         with mnemesh.conversation("ticket", user_id="ann"):
-            client.remember("I take lithium")
-            client.put_item("drugs", "morning", {"text": "I take lithium"})
             client.append_turns("ticket", [{"role": "user", "content": "I take lithium"}])
-            client.end_session("ticket", summary="I take lithium")
-        return context_of_closed_block().run(read, client)
+            assert client.end_session("ticket", summary="I take lithium").summary
+        context_of_closed_block().run(read, client)
 
-    seen = await with_client(port, work)
-    assert "prescription" in seen
-    assert [word for word in ("I take", "'ann'", "ticket") if word in seen] == []
+    await with_client(port, work)
 
 
 async def _users_of_watch(client):
@@ -258,27 +247,27 @@ def test_a_run_passes_on_only_its_own_user_for_longer_than_the_block() -> None:
 
 
 @pytest.mark.parametrize("way", ["client", "api", "store"])
-async def test_late_code_does_not_overwrite_what_it_could_not_read(port, caplog, monkeypatch, way):
-    monkeypatch.setattr(conversations, "_given_warnings", set())
+async def test_late_code_does_not_overwrite_what_it_could_not_read(port, way):
     item = {"namespace": ["health"], "key": "allergies", "value": {"all": ["latex"]}}
 
     def add_allergy(client: BlockingClient) -> None:
         store = MnemeshStore(client)
-        assert (store.get if way == "store" else client.get_item)(("health",), "allergies") is None
         if way == "store":
+            store.get(("health",), "allergies")
             store.put(("health",), "allergies", item["value"])
         else:
-            (client.api if way == "api" else client).put_items([item])
+            calls = client.api if way == "api" else client
+            calls.get_items([{"namespace": ["health"], "key": "allergies"}])
+            calls.put_items([item])
 
     def work(client: BlockingClient) -> dict:
         ann = client.for_user("ann")
         ann.put_item("health", "allergies", {"all": ["walnuts"]})
-        with pytest.raises(UserRequired, match="would replace"):
+        with pytest.raises(UserRequired, match="outside the `conversation` block"):
             context_of_closed_block().run(add_allergy, client)
         return ann.get_item("health", "allergies").value
 
     assert await with_client(port, work) == {"all": ["walnuts"]}
-    assert "reads after its `conversation` block has closed" in caplog.text
 
 
 def test_a_task_of_an_inner_block_reads_while_an_outer_block_has_the_same_user() -> None:

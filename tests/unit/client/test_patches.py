@@ -43,7 +43,7 @@ def patches_of(target="framework:Runner.run", **options):
 
 
 def store_for_nobody():
-    return user_for("store", None, is_required=False)
+    return user_for("store", None, is_required=False).user_id
 
 
 def test_threads_that_create_adapters_at_once_all_find_one_wrapper(runner):
@@ -88,7 +88,7 @@ def test_a_removed_wrapper_returns_with_the_next_call_of_an_adapter(runner, has_
     original = runner.run
     patches_of().apply(has_users=has_users)
     runner.run = original
-    assert user_for("read", None, is_required=False) is None
+    assert user_for("read", None, is_required=False).user_id is None
     assert runner().run() == "our run"
     assert (module.cause_of_lost_users() is not None) is has_users
 

@@ -25,7 +25,9 @@ async def ok(edge: Edge, path: str, body: Any, **options: Any) -> Any:
 
 
 async def remember(edge: Edge, user: str | None, text: str, **fields: Any) -> str:
-    body = {"agent_id": "support", "user_id": user, "content": text} | fields
+    """Store a memory of a user, or else a general one; returns its id."""
+    whose = {"general": True} if user is None else {"user_id": user}
+    body = {"agent_id": "support", "content": text} | whose | fields
     return str((await ok(edge, "/api/memory/remember", body))["id"])
 
 

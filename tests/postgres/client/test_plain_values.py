@@ -48,7 +48,7 @@ async def test_batches_take_texts_dicts_and_drafts(port: Port) -> None:
         timed = {"content": "a quay", "created_at": MAY, "ttl_s": timedelta(days=1), **fields}
         await client.remember_batch([timed, mnemesh.MemoryDraft("a boat", **fields)])
         await client.api.remember_batch([mnemesh.MemoryDraft("a tide", ttl_ms=90_000, **fields)])
-        await client.api.remember_batch(text for text in ["a gull"])
+        await client.api.remember_batch((text for text in ["a gull"]), general=True)
         stored = {each.content: each for each in (await client.list(user_id="ann")).memories}
     assert stored.pop("a gull").visibility == "global"
     assert [(each.tags, each.metadata, each.visibility) for each in stored.values()] == 3 * [

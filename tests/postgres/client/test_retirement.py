@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from mnemesh import Refused
+from mnemesh import Refused, without_user
 from tests.support.port import Port, port
 from tests.support.services import edge, served
 
@@ -71,7 +71,8 @@ async def test_everything_else_is_forgotten(team: Team, port: Port) -> None:
     await worker.for_user("uma").append_turns(
         "zq0session", [{"role": "user", "content": "zq0turn"}]
     )
-    await worker.remember("Kessa has cells in stock")
+    with without_user():
+        await worker.remember("Kessa has cells in stock")
     assert {"memories", "sessions", "agents"} <= set(await tables_with(port, "zq0"))
 
     assert (await worker.retire()).forgotten == 5

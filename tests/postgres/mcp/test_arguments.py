@@ -100,11 +100,11 @@ def test_schemas_have_only_keywords_that_every_model_api_takes() -> None:
         inner = [*schema.get("properties", {}).values(), *filter(None, [schema.get("items")])]
         return set(schema).union(*map(keywords, inner))
 
-    assert set().union(*(keywords(each.schema) for each in TOOLS)) <= {
+    assert set().union(*(keywords(each.schema(any_user=True)) for each in TOOLS)) <= {
         *("type", "description", "default", "enum", "properties", "required"),
         *("items", "minItems", "maxItems", "minimum", "maximum"),
     }
-    link = BY_NAME["remember"].schema["properties"]["facts"]["properties"]["links"]["items"]
+    link = BY_NAME["remember"].schema()["properties"]["facts"]["properties"]["links"]["items"]
     assert link["properties"]["link_type"]["enum"] == [*LINK_TYPES]
 
 

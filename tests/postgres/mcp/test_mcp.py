@@ -350,8 +350,8 @@ async def test_the_instructions_say_who_reads_what_is_stored(served: Edge) -> No
     assert "other agents on this node can read it" in await audience()
     await served.post("/api/projects", {"name": "team"})
     await served.post("/api/projects/team/share", {})
-    assert "belongs to this end user" in await audience("/mcp?user=ada")
     async with over_http(served, "legacy") as client:
         assert 'everyone in the project "team"' in client.instructions
     note = await tool(served, "remember", {"content": "I like tea", "private": True})
     assert (await served.get(f"/api/memory/{note['id']}")).json()["visibility"] == "private"
+    assert "belongs to this end user" in await audience("/mcp?user=ada")

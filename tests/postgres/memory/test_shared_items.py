@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 import pytest
 import trio
 
-from mnemesh.client import Refused, item_draft
+from mnemesh.client import Refused, item_draft, without_user
 from node.memory.items import outdated, store
 from storage.model import ReadPolicy
 from tests.support.port import port
@@ -223,7 +223,8 @@ async def test_each_user_has_keys_of_their_own(join):
         assert await bob.sees_nothing()
         for_eve = Shared(bob.client.for_user("eve"))
         assert await for_eve.sees_nothing()
-        await bob.put({"of": "nobody"})
+        with without_user():
+            await bob.put({"of": "nobody"})
         await for_eve.put({"of": "eve"})
         assert await for_eve.delete() == 1
         assert await Shared(bob.client.for_user("ada")).search() == [{"of": "ada"}]

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 import trio
 
-from mnemesh.client import BlockingClient, InvalidArgument, MemoryDraft, Refused
+from mnemesh.client import BlockingClient, InvalidArgument, MemoryDraft, Refused, without_user
 from mnemesh.client.wire import messages, values
 from mnemesh.client.wire.codec import encode
 from tests.support.a2a_calls import task
@@ -28,7 +28,9 @@ BOBS = "Bob is allergic to shellfish"
 
 
 async def remember(edge: Edge, content: str, user: str | None = None, **more: Any) -> Any:
-    answer = await edge.post("/api/memory/remember", {"content": content, "user_id": user, **more})
+    """Store a memory of a user, or else a general one."""
+    body = {"content": content, "user_id": user, "general": user is None, **more}
+    answer = await edge.post("/api/memory/remember", body)
     assert answer.status_code == 200, answer.text
     return answer.json()
 
@@ -227,9 +229,10 @@ async def test_a_map_is_of_one_user(edge: Edge) -> None:
 async def test_a_client_for_a_user(port: Port) -> None:
     async with port.client() as client:
         ada, bob = client.for_user("ada"), client.for_user("bob", include_general=False)
-        async with trio.open_nursery() as nursery:  # they share one commit
-            for each, text in ((client, GENERAL), (ada, ADAS), (bob, BOBS)):
-                nursery.start_soon(each.remember, text)
+        with without_user():  # a client for a user keeps her
+            async with trio.open_nursery() as nursery:  # the users share one commit
+                for each, text in ((client, GENERAL), (ada, ADAS), (bob, BOBS)):
+                    nursery.start_soon(each.remember, text)
         vector = np.ones(client.node.dimension if client.node else 0, np.float32)
         for options in ({}, {"fast": True}, {"explain": True}):
             answer = await ada.recall("allergic or shop", **options)

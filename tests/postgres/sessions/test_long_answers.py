@@ -130,7 +130,8 @@ async def test_a_new_session_has_the_end_of_the_last_whatever_the_prompt(edge):
     ],
 )
 async def test_a_secret_appears_only_when_it_is_asked_for(edge, turns, secret, prompt):
-    await say(edge, DAYS[0], *turns, "Please keep that to yourself.", "oops, ignore that")
+    after = "Please keep that to yourself.", "oops, ignore that"
+    await say(edge, DAYS[0], *turns, *after, scrub=False)
     assert secret not in " ".join(await profile(edge))
     for other in ("", "hello", "how do I descale an iron"):
         assert secret not in await text(edge, other)

@@ -30,7 +30,8 @@ async def test_general_memories_neither_crowd_out_the_user_nor_pad(edge: Edge) -
     await say(edge, "2026-04-02", "The branch in Jena lost my parcel.", "We will send another.")
     closed = [f"Branch {n} of our shop is closed on public holiday {n * 7}." for n in range(60)]
     general = ["Merino base layers are our warmest choice for winter.", *closed]
-    await post(edge, "memory/remember/batch", memories=[{"content": each} for each in general])
+    memories = [{"content": each} for each in general]
+    await post(edge, "memory/remember/batch", memories=memories, general=True)
 
     found = await sections(edge, "Can you recommend a warm base layer for winter?", user_id="ann")
     assert (found["profile"], [x for x in found["memories"] if x in general]) == (

@@ -179,7 +179,7 @@ async def test_a_hidden_or_removed_turn_leaves_no_trace(team, how, tier):
         "other project": {"agent_id": "stranger"},
     }.get(how, {})
     hidden = [await say(team, "coder", "Zebras come first.", **fields)]
-    await say(team, "coder", CLAIM)
+    await say(team, "coder", CLAIM, general=True)
     hidden.append(await say(team, "coder", "Zebras interrupt.", **fields))
     await say(team, "checker", OBJECTION)
     for _ in range(2):  # they would bridge the silence

@@ -251,6 +251,8 @@ async def test_a_users_conversation_is_not_imported_for_nobody(node: Edge, tmp_p
     session.options["user"] = "ann"
     await session.talk("I live at 9 Kiln Row.", "Noted.")
     await node.services.spool.store()
-    with pytest.raises(AssertionError, match="import it with their --user"):
+    with pytest.raises(AssertionError, match="serves users"):
         await run_import(node, tmp_path)
+    with pytest.raises(AssertionError, match="import it with their --user"):
+        await run_import(node, tmp_path, "--general")
     assert (await run_import(node, tmp_path, "--user=ann"))["deduped"] == 2

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from node.importing.sources import PERSONAL
 from tests.support.import_files import Read, in_a_folder_in_utc
 
 __all__ = ["in_a_folder_in_utc"]
@@ -39,7 +40,7 @@ def test_a_canvas_is_a_document_that_gemini_wrote() -> None:
     assert found.field("created_at") == ["2025-03-01T10:00:00.250+00:00"] * 2
     assert found.field("sequence") == ["gemini:canvas:2025-03-01T10:00:00.250Z"] * 2
     assert found.field("position") == [0, 1]
-    assert found.notes == ""
+    assert found.notes == PERSONAL
 
 
 def test_the_code_of_a_canvas_stays_as_it_is() -> None:
@@ -119,4 +120,4 @@ def test_a_canvas_changes_neither_the_ids_nor_the_positions_of_prompts() -> None
 def test_the_report_names_each_kind_that_is_left_out(other: dict[str, Any], left_out: str) -> None:
     found = read(other, activity("Prompted When?", answer="Friday."))
     assert found.texts == ["When?", "Friday."]
-    assert found.notes.startswith(f"left out: {left_out}")
+    assert found.notes.startswith(f"{PERSONAL}\nleft out: {left_out}")

@@ -141,7 +141,7 @@ def test_an_older_node_still_gives_contexts_and_is_reported(
     def as_0_3(url: str, path: str, body: dict[str, Any], *_: object) -> dict[str, Any]:
         if body["repository"]:
             return {"error": "unknown field: repository", "code": "invalid"}
-        return {"text": "a context", "parts": [{"id": "1"}]}
+        return {"text": "a context", "parts": [{"id": "1"}], "degraded": []}
 
     monkeypatch.setattr(hook, "request", as_0_3)
     workspace = Workspace(home / "ws")

@@ -11,6 +11,7 @@ import pytest
 from mnemesh.assistants import live_transcript
 from mnemesh.assistants.live_transcript import Tail
 from mnemesh.assistants.transcript import Reader
+from mnemesh.scrub import Scrubber
 
 ID = "2f97bc6c-626b-8175-877b-bf69541f02f6"
 REFUSED = "The user doesn't want to proceed with this tool use. The tool use was rejected. "
@@ -219,6 +220,6 @@ def test_the_hook_waits_for_the_lines_before_the_last_message(tmp_path: Path, mo
 
     monkeypatch.setattr(live_transcript, "LAG_S", 60.0)
     monkeypatch.setattr(live_transcript.time, "sleep", write_next_line)
-    tail = Tail(str(transcript), "claude-code", 0, "I stopped.")
+    tail = Tail(str(transcript), "claude-code", 0, "I stopped.", Scrubber())
     assert [each.text for each in tail.reader.exchanges[-1].turns][1:] == ["No.", "I stopped."]
     assert tail.end == transcript.stat().st_size

@@ -363,7 +363,9 @@ async def _membership(ask: Tour) -> None:
     )
     await ask("POST /api/projects/{name}/rotate-key", name="red", allow_outdated=True)
     await ask("POST /api/node/rotate-key", refused=True)
-    told = await ask("POST /api/memory/remember", content="The tide turns", agent_id="ann")
+    told = await ask(
+        "POST /api/memory/remember", content="The tide turns", agent_id="ann", general=True
+    )
     await ask("GET /api/memory/{id}/deliveries", id=told["id"])
 
 

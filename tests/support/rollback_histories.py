@@ -113,12 +113,13 @@ class RollbackHistory:
 
     async def _remember(self, **owner: str | None) -> None:
         text = f"quagga word{len(self.notes)}"
-        row = await self.call("POST /api/memory/remember", content=text, **owner)
+        general = owner["user_id"] is None
+        row = await self.call("POST /api/memory/remember", content=text, general=general, **owner)
         self.notes[row["id"]] = owner
 
     async def import_for_nobody(self, n: int) -> None:
         """Import a row as the releases did that kept its user as mere metadata."""
-        await self._import(n, metadata={"user_id": pick(USERS[1:], n)})
+        await self._import(n, general=True, metadata={"user_id": pick(USERS[1:], n)})
 
     async def import_for_user(self, n: int) -> None:
         """Import the same row again, which gives its memory to the user."""
@@ -135,10 +136,13 @@ class RollbackHistory:
 
     async def talk(self, n: int) -> None:
         said = [{"role": "user", "content": "a quagga speaks"}]
-        await self.call("POST /api/sessions/append", session=f"talk{n % 2}", messages=said)
+        await self.call(
+            "POST /api/sessions/append", session=f"talk{n % 2}", messages=said, general=True
+        )
 
     async def edit(self, n: int) -> None:
-        await self._change("modify", n, hides=False, content=f"quagga edition{n}")
+        general = self.notes[pick(self.notes, n)]["user_id"] is None
+        await self._change("modify", n, hides=False, content=f"quagga edition{n}", general=general)
 
     async def token(self, _: int) -> None:
         self.tokens.append(await self.call("POST /api/auth/token", role="admin", scope="all"))

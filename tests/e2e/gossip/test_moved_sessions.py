@@ -59,7 +59,7 @@ def test_an_agent_behaves_after_a_move_as_it_did_before(pair, tmp_path):
         for user in ("odile", "erased", "erased-meanwhile"):
             agent.for_user(user).append_turns("tuesday", said(*TUESDAY, *MORE))
             assert texts(agent.for_user(user), "tuesday") == {*MORE}, user
-        say(new, "import", str(notes), "--agent", "desk")
+        say(new, "import", str(notes), "--agent", "desk", "--general")
         assert not [each for each in agent.list().memories if "9902" in each.content]
     wait_until(lambda: not query(old, "SELECT FROM forgotten_texts"), ARRIVAL_S, "the clean-up")
 

@@ -81,9 +81,10 @@ def test_colleagues_on_two_nodes_use_one_store(clients):
     clients[0].api.erase_user("ada", project="team")
     all_have(of_ada, None)
 
-    bob.put(FINDINGS, "toll", old)
-    all_have(stores, old)
-    ann.put(FINDINGS, "toll", new)
+    with mnemesh.without_user():
+        bob.put(FINDINGS, "toll", old)
+        all_have(stores, old)
+        ann.put(FINDINGS, "toll", new)
     all_have(stores, new)
     wait_until(lambda: clients[1].get_item(FINDINGS, "toll") is None, ARRIVAL_S, "the deletion")
     clients[0].api.erase({"kind": "agent", "id": "ann"})

@@ -22,7 +22,7 @@ from itertools import product
 
 import pytest
 
-from mnemesh import Refused
+from mnemesh import Refused, without_user
 from tests.support.removals.expected import AUTHOR, COLLEAGUE, PEER
 from tests.support.removals.reads import Reads
 from tests.support.removals.steps import Steps, take_step
@@ -55,7 +55,8 @@ class History:
             self.steps.welcome_user()
             self.check()
             for _ in range(STEPS):
-                take_step(self.steps)
+                with without_user():  # for general entries; a user's client keeps her
+                    take_step(self.steps)
                 self.check()
             self.check_reads(self.steps.users)
             self.check_resuming(self.resuming)

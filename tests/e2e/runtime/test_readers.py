@@ -322,7 +322,8 @@ def test_readers_beside_a_node_share_its_addresses_and_end_with_it() -> None:
 
         def has_request() -> bool:
             api = stack.enter_context(closing(Api(url_of(node), credential)))
-            memory_id = api.remember("default", None, f"Mug {secrets.token_hex(4)}")["id"]
+            note = {"content": f"Mug {secrets.token_hex(4)}", "general": True}
+            memory_id = api.post("/api/memory/remember", note)["id"]
             assert api.has("default", memory_id)
             assert api.get("/api/status")["role"] == "active"
             port = int(url_of(node).rpartition(":")[2])

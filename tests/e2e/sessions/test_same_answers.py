@@ -16,7 +16,7 @@ from typing import NamedTuple
 import pytest
 
 from mnemesh import BlockingClient
-from mnemesh.client import filters
+from mnemesh.client import filters, without_user
 from ops.mesh.mesh_run import wait_until
 from ops.tooling.chat_texts import WORDS, ChatTexts
 from tests.e2e.programs import programs
@@ -109,7 +109,8 @@ class History:
         writers = list(VIEWERS)
         for number in range(STEPS):
             (step,) = self.random.choices(list(weights), list(weights.values()))
-            step(self.random.choice(writers))
+            with without_user():  # for the viewer that has none; the others keep theirs
+                step(self.random.choice(writers))
             if number == STEPS // 2:
                 agent, user = ERASED
                 self.clients[agent, None].api.erase_user(user)

@@ -128,7 +128,11 @@ async def test_erased_data_cannot_be_decrypted_and_all_else_is_restored(site: Si
     async with site.node() as edge:
         await seed(edge)
         await edge.services.registry.put(GONE)
-        for whose, text in (({"agent_id": GONE}, GONE), ({"user_id": KEPT}, "tea"), ({}, "shop")):
+        for whose, text in (
+            ({"agent_id": GONE}, GONE),
+            ({"user_id": KEPT}, "tea"),
+            ({"general": True}, "shop"),
+        ):
             said = [{"role": "user", "content": f"They speak of {text}"}]
             claim = {"entity": text, "aspect": "visits", "claim_key": "day", "value": text}
             for path, body in (

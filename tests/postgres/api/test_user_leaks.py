@@ -87,6 +87,11 @@ async def token_of(edge: Edge, role: str = "agent", **more: Any) -> str:
     return str(made.json()["token"])
 
 
+def as_general(operation: Operation[Any, Any], given: dict[str, Any]) -> dict[str, Any]:
+    """An input without a user, with the mark that keeps a write from being refused at once."""
+    return given | {"general": True} if hasattr(operation.input_type, "general") else given
+
+
 def test_every_operation_that_acts_as_an_agent_takes_a_user() -> None:
     lacking = {
         name
@@ -128,7 +133,7 @@ async def test_no_operation_leaks_over_http(edge: Edge) -> None:
     before = await rows_of_owner(edge)
     for operation in ROUTED:
         for given in seeded.inputs(operation):
-            callers = [(given, operator), (given, bound)]
+            callers = [(as_general(operation, given), operator), (given, bound)]
             if operation in FOR_USERS:
                 callers.append((given | {"user_id": OTHER}, operator))
             for sent, token in callers:
@@ -223,7 +228,7 @@ async def test_no_message_leaks_on_the_agent_port(port: Port) -> None:
         for given in seeded.inputs(each)
     ]
     fast = [*fast_messages(seeded)]
-    callers = ((local, values.Users(OTHER)), (local, None), (bound, None))
+    callers = ((local, values.Users(OTHER)), (local, values.Users(is_general=True)), (bound, None))
     for message in (*fast, *invoked):
         for raw, users in callers[:1] if message in invoked else callers:
             reply = await heard(raw, message, users)
@@ -237,15 +242,16 @@ async def test_no_message_leaks_on_the_agent_port(port: Port) -> None:
 async def test_no_tool_or_skill_leaks(edge: Edge) -> None:
     seeded = await seed(edge)
     bound = await token_of(edge, user_id=OTHER)
-    assert SECRET in str(await tool(edge, "list_memories", {"user_id": OWNER}))
+    any_user = {"place": "/mcp?any_user=true"}
+    assert SECRET in str(await tool(edge, "list_memories", {"user_id": OWNER}, **any_user))
     await edge.services.recall_log.store()
     before = await rows_of_owner(edge)
     in_url = {"place": f"/mcp?user={OTHER}"}
     for each in TOOLS:
         for given in seeded.requests(each.required, each.fields.keys() - {*each.required}):
             for user, how in (
-                ({}, {}),
-                ({"user_id": OTHER}, {}),
+                ({}, {"place": "/mcp?general=true"}),
+                ({"user_id": OTHER}, any_user),
                 ({}, in_url),
                 ({}, {"token": bound}),
             ):
@@ -253,7 +259,7 @@ async def test_no_tool_or_skill_leaks(edge: Edge) -> None:
                 assert answer.get("code") != "internal", (each.name, given)
                 assert not seeded.leaks(given, str(answer)), (each.name, given, answer)
         given = next(seeded.requests(each.required, ()))
-        for how in (in_url, {"token": bound}):
+        for how in ({}, in_url, {"token": bound}):
             answer = await tool(edge, each.name, given | {"user_id": OWNER}, **how)
             assert answer["code"] == "forbidden", each.name
         assert "user_id must" in (await tool(edge, each.name, given | {"user_id": ""}))["error"]
@@ -263,8 +269,13 @@ async def test_no_tool_or_skill_leaks(edge: Edge) -> None:
         if is_privileged(skill.operation):
             continue
         for given in seeded.inputs(skill.operation):
-            for user, token in (({}, None), ({"user_id": OTHER}, None), ({}, bound)):
-                answer = await task(edge, name, given | user, token=token)
+            general = as_general(skill.operation, given)
+            for sent, token in (
+                (general, None),
+                (given | {"user_id": OTHER}, None),
+                (given, bound),
+            ):
+                answer = await task(edge, name, sent, token=token)
                 assert not seeded.leaks(given, str(answer)), (name, given, answer)
             answer = await task(edge, name, given | {"user_id": OWNER}, token=bound)
             assert refused_for(answer) == "forbidden", name

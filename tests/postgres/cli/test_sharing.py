@@ -49,7 +49,7 @@ async def test_earlier_memories_are_shared_only_on_request(served):
     kept, _, outdated = [await store(text) for text in ("Deploy on Fridays", "Use uv", "Port 1")]
     await store("My salary is private", visibility="private")
     await store("Ada likes tea", user_id="ada", visibility="global")
-    await store("How do I deploy?", source_type="turn")
+    await store("How do I deploy?", source_type="turn", general=True)
     created = await run(served, "project", "create", "team")
     assert "mnemesh project share team" in created.stderr
     await admit_laptop(served)
@@ -58,8 +58,8 @@ async def test_earlier_memories_are_shared_only_on_request(served):
     said = (await run(served, "project", "share", "team")).stdout
     assert "Not shared: 3 earlier memories. To share: mnemesh project share team --earlier" in said
     assert "not_sharing" not in await warnings()
-    await store("Use uv")
-    await store("Port 2", replaces=[outdated])
+    await store("Use uv", general=True)
+    await store("Port 2", replaces=[outdated], general=True)
     assert await announced(served) == {"Use uv", "Port 2"}
 
     said = (await run(served, "project", "share", "team", "--earlier")).stdout

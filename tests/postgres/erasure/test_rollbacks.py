@@ -64,7 +64,9 @@ LOGGED = {
 EARLIER_STEPS = {"deleted"}
 """Only earlier releases have logged these."""
 OTHER_COLUMNS = {
-    "agents": "agent_id name description delivered purged_number purged_at lost_numbers",
+    # After a rollback, the first call for a user sets `serves_users` again.
+    "agents": """agent_id name description delivered purged_number purged_at lost_numbers
+        serves_users""",
     "issued_tokens": """token_id role scope_id label created_at expires_at user_id first_used_at
         last_used_at secret_digest""",
     "memories": """put_hlc id kind agent_id scope_label normalized_content content_hash

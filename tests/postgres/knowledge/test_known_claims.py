@@ -96,7 +96,7 @@ async def test_claims_that_are_barred_or_belong_elsewhere_are_not_sent(
     await edge.world.agent("other")
     await secret("agent", agent_id="other")
     await secret("neighbour", user_id="bob")
-    await secret("general", user_id=None, who="user")
+    await secret("general", user_id=None, general=True, who="user")
     await secret("scope", scope="work")
     await secret("metadata", metadata={"shop": "north"})
     await secret("expired", ttl_seconds=600)

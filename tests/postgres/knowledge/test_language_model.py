@@ -91,11 +91,11 @@ async def test_what_must_not_leave_the_node_is_never_sent(edge: Edge, chat: Chat
     await edge.world.agent("bob")
     await turn_on(edge, chat, agents=["default"])
     await store(edge, "hidden: private", visibility="private")
-    await store(edge, "hidden: a user's", user_id="u1")
     await store(edge, "hidden: another agent's", agent_id="bob")
     await store(edge, "hidden: expires", ttl_seconds=60)
     later = [await store(edge, f"hidden: withdrawn {number}") for number in range(4)]
     await store(edge, "Open <private>hidden: tagged</private> text")
+    await store(edge, "hidden: a user's", user_id="u1")
     edge.configure(language_model=chat.settings(agents=["default"], daily_tokens=4096))
     await edge.world.change("INSERT INTO model_usage VALUES ('2026-08-01', 4000)")
     await tick(edge, 1)  # queues them, but has no budget left

@@ -161,10 +161,12 @@ async def test_a_hint_finds_its_memory_until_the_text_changes(edge: Edge) -> Non
 
     hit = await best()
     assert (hit["id"], hit["score"], "hint" in hit["explain"]) == (memory, 0.75, True)
-    await post(edge, "memory/modify", id=memory, content="Water the blue pot")
+    await post(edge, "memory/modify", id=memory, content="Water the blue pot", general=True)
     assert (await best())["id"] != memory
     for hints in (["?!"], ["why"] * 9):
-        refused = await edge.post("/api/memory/remember", {"content": "x", "hints": hints})
+        refused = await edge.post(
+            "/api/memory/remember", {"content": "x", "hints": hints, "general": True}
+        )
         assert (refused.status_code, "hints" in refused.text) == (400, True)
 
 

@@ -46,7 +46,7 @@ async def test_a_sync_deletes_what_is_gone_and_nothing_else(served: Edge, tmp_pa
 
 async def test_a_sync_leaves_the_memories_of_other_users(served: Edge, tmp_path: Path) -> None:
     notes = write(tmp_path, {"a.csv": "text,user_id\ngeneral,\nann,ann"})
-    await done(served, "import", notes)
+    await done(served, "import", notes, "--general")
     await done(served, "import", write(tmp_path, {"b.md": "bob"}) + "/b.md", "--user", "bob")
     for name in ("a.csv", "b.md"):
         (tmp_path / name).unlink()
@@ -86,9 +86,9 @@ async def test_imports_of_earlier_releases_are_recognised(served: Edge, tmp_path
     write(tmp_path, {"old.jsonl": "\n".join(map(json.dumps, lines))})
     await done(served, "import", str(tmp_path / "old.jsonl"))
     ids = [each["id"] for each in await stored(served)]
-    planned = await done(served, "import", notes, "--sync", "--dry-run")
+    planned = await done(served, "import", notes, "--general", "--sync", "--dry-run")
     assert (planned["stored"], planned["stale"]) == (0, 1)
-    assert (await done(served, "import", notes, "--sync", "--yes"))["deleted"] == 1
+    assert (await done(served, "import", notes, "--general", "--sync", "--yes"))["deleted"] == 1
     section, moved, private = rows = await stored(served)
     assert [section["id"], private["id"]] == [ids[0], ids[3]]
     assert (private["visibility"], moved["user_id"]) == ("private", "ann")

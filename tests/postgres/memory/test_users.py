@@ -107,7 +107,8 @@ async def test_duplicates_sources_and_keys_are_per_user(edge: Edge) -> None:
     ):
         ids = []
         for user in ("ada", "bob", None, "a\\da", "ada"):
-            answer = (await edge.post("/api/memory/remember", given | {"user_id": user})).json()
+            whose = {"user_id": user, "general": user is None}
+            answer = (await edge.post("/api/memory/remember", given | whose)).json()
             ids.append(str(answer.get("id") or answer["ids"]))
         assert (len(set(ids)), ids[0]) == (4, ids[-1]), given
     longest = {name: "é" * 200 + name for name in ("who", "scope", "source_type", "source_id")}

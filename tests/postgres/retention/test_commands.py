@@ -88,7 +88,7 @@ async def test_an_import_warns_of_texts_that_are_already_due(served, tmp_path):
 async def test_a_filter_says_that_users_match_and_can_include_them(served, command):
     for user in ("odile", "bram"):
         await append(served, "chat", f"I am {user}", user_id=user)
-    await append(served, "chat", "I am nobody")
+    await append(served, "chat", "I am nobody", general=True)
     words = (command, "--until", "2026-09-01")
     for option in ("--dry-run", "--yes"):
         told = await run(served, *words, option)

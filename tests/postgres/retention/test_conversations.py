@@ -31,10 +31,10 @@ async def old_chat(edge, session="old", **owner):
 
 async def test_old_turns_go_with_their_summary_and_session_and_can_be_recovered(edge):
     world = edge.world
-    await old_chat(edge, user_id="odile")
     await old_chat(edge, "long")
     await append(edge, "long", "I like leeks", only_new=True)
     await edge.post("/api/memory/remember", {"content": "A note", "created_at": LONG_AGO})
+    await old_chat(edge, user_id="odile")
     before = await live_texts(world)
     configure(world, conversation_ttl="90d")
     assert await sweep(world) == 10

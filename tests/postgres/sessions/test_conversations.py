@@ -160,7 +160,8 @@ async def test_a_follow_up_is_searched_with_the_last_turns(edge: Edge, prompt: s
     answer = "The office printer, a Kyocera P2040, takes the toner cartridge with the code TK-1160."
     await say(edge, DAYS[0], "what fits this machine", answer)
     await pad(edge, "long")
-    await post(edge, "memory/remember", content="Printer toner is ordered from Papyrus Ltd.")
+    note = "Printer toner is ordered from Papyrus Ltd."
+    await post(edge, "memory/remember", content=note, general=True)
     await append(edge, "today", "hi", "Hello!", user_id="ann")
     assert "Papyrus" not in await text(edge, prompt, max_tokens=300)
     await append(edge, "today", "the printer is empty", "Shall I order toner?", user_id="ann")

@@ -63,7 +63,7 @@ async def test_a_run_has_all_turns_and_the_contexts_of_the_chosen_agent(served: 
     await say(served, "coder", "My own doubts", visibility="private")
     await say(served, "coder", "Ada's boat", user_id="ada", visibility="global")
     await say(served, "lead", "Now count the gulls", minutes=180)
-    await call(served, "end", agent_id="coder", session=KEY, summary="Counted boats")
+    await call(served, "end", agent_id="coder", session=KEY, summary="Counted boats", general=True)
 
     def walk(page: Page) -> None:
         open_run(page, "lead")
@@ -136,7 +136,7 @@ async def test_a_users_run_has_only_that_users_turns(served: Edge) -> None:
     for agent, text in (("lead", "Where is my boat?"), ("coder", "At the north quay")):
         await say(served, agent, text, user_id="ada", visibility="global")
     await say(served, "coder", "Bo's question", user_id="bo", visibility="global")
-    await say(served, "coder", "A general remark")
+    await say(served, "coder", "A general remark", general=True)
 
     def walk(page: Page) -> None:
         open_run(page, "lead", "")

@@ -103,12 +103,12 @@ class Expected:
     # Reading
 
     def readable(self, reader: str, user: str | None) -> list[Entry]:
-        """What an agent reads for a user, with the general memories, the oldest first."""
+        """What an agent reads for a user, with the global general memories, the oldest first."""
         found = [
             each
             for each in self.entries
             if each.user in (None, user) and self.is_current(each)
-            if each.author == reader or each.visibility == "global"
+            if each.visibility == "global" or (each.author, each.user) == (reader, user)
         ]
         return sorted(found, key=lambda each: each.place)
 

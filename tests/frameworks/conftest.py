@@ -27,6 +27,7 @@ import yaml
 from drivers import Part
 
 import mnemesh
+from mnemesh.client import conversations
 from storage.postgres.embedded import find_running
 
 os.environ |= {
@@ -234,6 +235,12 @@ def free_port():
         return probe.getsockname()[1]
 
 
+@pytest.fixture(autouse=True)
+def _process_without_users():
+    """Each test is a new program, although an earlier one has opened a user's block."""
+    conversations._has_had_user = False
+
+
 @pytest.fixture(scope="session")
 def folder():
     """A short path, which the database's user can enter."""
@@ -297,7 +304,8 @@ def run_example(folder, monkeypatch, capsys):
         text = (GUIDES / f"{guide}.md").read_text("utf-8")
         examples = re.findall(r"(?ms)^```python\n(.*?)^```$", text)
         assert examples
-        monkeypatch.chdir(folder)
+        (folder / guide).mkdir(0o755)  # an agent that has served another guide's user would refuse
+        monkeypatch.chdir(folder / guide)
         for example in examples:
             exec(example, {"model": model})
             printed = capsys.readouterr().out

@@ -17,7 +17,7 @@ from agent_framework import (
     SlidingWindowStrategy,
 )
 
-from mnemesh import InvalidArgument
+from mnemesh import InvalidArgument, without_user
 from mnemesh.adapters.agent_framework import MnemeshContextProvider
 
 FINDING = "Lumo delivers cells in two weeks"
@@ -80,7 +80,8 @@ def test_users_stay_apart_and_private_and_are_erased(team):
     assert "walnuts" in prompt_for(question, provider, session_of("ann"))
     assert "walnuts" in prompt_for(question, for_ann)
     assert "walnuts" not in prompt_for(question, provider, session_of("ben"))
-    assert "walnuts" not in prompt_for(question, provider)
+    with without_user():
+        assert "walnuts" not in prompt_for(question, provider)
     assert "walnuts" not in prompt_for(question, colleague, session_of("ann"))
     with pytest.raises(InvalidArgument, match="bound to one user"):
         prompt_for(question, for_ann, session_of("ben"))

@@ -233,7 +233,8 @@ def create_first_provider_in_a_tool(client, kind):
     router = agent_of(None, "front", [], tools=[{"awaited": awaited, "in task": in_task}[kind]])
     asyncio.run(run_agent(router, "I take insulin", session=session_of("ann")))
     asyncio.run(run_agent(router, "I keep bees", session=session_of("ben")))
-    asyncio.run(run_agent(router, "For everyone"))
+    with mnemesh.without_user():
+        asyncio.run(run_agent(router, "For everyone"))
 
 
 @pytest.mark.parametrize(("kind", "is_stored"), [("awaited", True), ("in task", False)])

@@ -73,7 +73,8 @@ def test_users_stay_apart_and_private_and_are_erased(team):
     assert "walnuts" in prompt
     assert "pecans" in prompt
     for other in (ben, MnemeshMemory(team.colleague, user_id="ann"), unbound):
-        prompt = prompt_for("What am I allergic to?", other)
+        with mnemesh.without_user():  # a memory with a user keeps her
+            prompt = prompt_for("What am I allergic to?", other)
         assert "walnuts" not in prompt
         assert "pecans" not in prompt
     assert "pecans" in str(contents(unbound.recall("allergic", source="ann")))
@@ -337,15 +338,18 @@ def test_an_agent_passes_on_its_user_however_its_method_is_called(team, way):
     )
 
 
-def test_after_its_block_a_memory_saves_for_the_user_and_lists_nothing(team):
+def test_after_its_block_a_memory_saves_for_the_user_and_cannot_read(team):
     memory = MnemeshMemory(team.careful("researcher"))
     with mnemesh.conversation(user_id="ann"):
         later = contextvars.copy_context().run
     (record,) = later(memory.remember_many, ["Keeps bees"])
     later(memory.update, record.id, content="Keeps wasps")
     assert team.texts(team.researcher, "ann") == ["Keeps wasps"]
-    assert later(MnemeshMemory(team.researcher).list_records) == []
-    for read in (memory.list_records, lambda: memory.recall("wasps", include_private=True)):
+    for read in (
+        MnemeshMemory(team.researcher).list_records,
+        memory.list_records,
+        lambda: memory.recall("wasps", include_private=True),
+    ):
         with pytest.raises(UserRequired):
             later(read)
     assert later(memory.forget, record_ids=[record.id]) == 1

@@ -14,7 +14,7 @@ from google.adk.sessions import InMemorySessionService, Session
 from google.adk.tools import preload_memory
 from google.genai.types import Content, Part, Transcription
 
-from mnemesh import Refused
+from mnemesh import Refused, without_user
 from mnemesh.adapters.google_adk import MnemeshMemoryService
 
 FINDING = "Lumo delivers cells in two weeks"
@@ -81,7 +81,8 @@ def test_users_stay_apart_and_private_and_are_erased(team):
     prompt_for("I am allergic to walnuts", service, "ann")
     assert "walnuts" in prompt_for(question, service, "ann")
     assert "walnuts" not in prompt_for(question, service, "ben")
-    assert "walnuts" not in prompt_for(question, service, "team")
+    with without_user():
+        assert "walnuts" not in prompt_for(question, service, "team")
     assert "walnuts" not in prompt_for(question, MnemeshMemoryService(team.colleague), "ann")
     team.erase_user("ann")
     assert "walnuts" not in prompt_for(question, service, "ann")

@@ -10,6 +10,7 @@ from langgraph.graph import START, StateGraph
 from langgraph.runtime import Runtime
 from typing_extensions import TypedDict
 
+from mnemesh import without_user
 from mnemesh.adapters.langgraph import MnemeshStore
 
 FINDING = "Lumo delivers cells in two weeks"
@@ -59,7 +60,8 @@ def test_users_stay_apart_and_private_and_are_erased(team):
     prompt_for("Note my allergy", ann, "Allergic to walnuts")
     assert "walnuts" in prompt_for(question, ann)
     for other in (ben, colleague, MnemeshStore(team.researcher, shared=True)):
-        assert "walnuts" not in prompt_for(question, other)
+        with without_user():  # a store with a user keeps her
+            assert "walnuts" not in prompt_for(question, other)
     team.erase_user("ann")
     assert "walnuts" not in prompt_for(question, ann)
 

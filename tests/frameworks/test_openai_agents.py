@@ -11,6 +11,7 @@ from agents import Agent, Runner
 from agents.memory import OpenAIResponsesCompactionSession
 from agents.testing import ScriptedModel, assistant_message
 
+from mnemesh import without_user
 from mnemesh.adapters.openai_agents import MnemeshSession
 
 FINDING = "Lumo delivers cells in two weeks"
@@ -47,7 +48,8 @@ def test_users_stay_apart_and_private_and_are_erased(team):
     prompt_for("I am allergic to walnuts", ann, session=session)
     assert "walnuts" in prompt_for(question, ann)
     assert "walnuts" not in prompt_for(question, team.researcher.for_user("ben"))
-    assert "walnuts" not in prompt_for(question, team.researcher)
+    with without_user():
+        assert "walnuts" not in prompt_for(question, team.researcher)
     assert "walnuts" not in prompt_for(question, team.colleague.for_user("ann"))
     team.erase_user("ann")
     assert "walnuts" not in prompt_for(question, ann, session=session)

@@ -8,7 +8,7 @@ import random
 import pytest
 from drivers import REASONING, Part
 
-from mnemesh import NodeUnavailable, Refused
+from mnemesh import NodeUnavailable, Refused, without_user
 
 FERRY = "The ferry leaves at nine"
 QUESTION = "When does the ferry leave?"
@@ -112,7 +112,8 @@ def test_a_users_correction_and_rule_outlast_many_repetitions(driver, team):
     prompt = chat("Order a mug and send it to me")
     assert "Quay Street" in prompt
     assert "Mondays" in prompt
-    assert "Quay Street" not in prompt_for(driver, team.researcher, "Where do I live?")
+    with without_user():
+        assert "Quay Street" not in prompt_for(driver, team.researcher, "Where do I live?")
 
 
 def test_a_helper_on_another_node_stores_for_the_user(driver, team, visitors):
@@ -148,7 +149,8 @@ def test_a_tools_output_and_reasoning_are_not_stored(driver, team):
 
 def test_a_users_chat_ends_with_its_ttl_and_a_note_stays(driver, own_node):
     client = own_node.client()
-    client.remember("The shop opens at seven")
+    with without_user():  # the tests share this agent
+        client.remember("The shop opens at seven")
     prompt_for(driver, client, "I take insulin", "I will mind your insulin", user_id="cleo")
     assert "insulin" in prompt_for(driver, client, "What do I take?", user_id="cleo")
     own_node.pass_ttl()

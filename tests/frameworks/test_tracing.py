@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 from drivers import Part
 
+from mnemesh import without_user
+
 FERRY = "The ferry leaves at nine"
 
 
@@ -35,6 +37,7 @@ def test_a_tracer_can_stop_and_start_again(driver, tracer, team, caplog):
         tracer.start()
         check_run_stays_the_users(driver, team, f"{said} daily".swapcase())
         assert any(tracer.take_kinds())
-    driver.run(Part(team.researcher), FERRY)
+    with without_user():
+        driver.run(Part(team.researcher), FERRY)
     assert FERRY in str(team.texts(team.colleague))
     assert [each for each in caplog.records if each.name == "mnemesh.adapters"] == []

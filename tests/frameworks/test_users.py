@@ -13,6 +13,7 @@ from drivers import Part
 
 import mnemesh
 from mnemesh import UserRequired
+from mnemesh.client import conversations
 
 SECRET = "I take insulin"
 WAIT_S = 120
@@ -72,15 +73,15 @@ def test_a_run_that_outlives_its_block_is_stored_for_the_user(driver, team, requ
     assert team.researcher.list().memories == ()
 
 
-def test_a_run_in_the_context_of_a_closed_block_reads_nothing_of_its_user(driver, team):
+def test_a_run_in_the_context_of_a_closed_block_is_refused(driver, team):
     with mnemesh.conversation("ticket-7", user_id="ann"):
         driver.run(Part(team.researcher), SECRET)
         left_over = contextvars.copy_context()
-    visitor = Part(team.researcher)
-    left_over.run(driver.run, visitor, "What do I take?")
-    assert "insulin" not in visitor.prompts[0]
-    with pytest.raises(UserRequired):
-        left_over.run(driver.run, Part(team.careful("researcher"), context=""), "What do I take?")
+    for client in (team.researcher, team.careful("researcher")):
+        visitor = Part(client, context="")
+        with pytest.raises(UserRequired, match="outside the `conversation` block"):
+            left_over.run(driver.run, visitor, "What do I take?")
+        assert visitor.prompts == []
 
 
 def remove_the_wrapper(client, driver_name):
@@ -95,6 +96,7 @@ def remove_the_wrapper(client, driver_name):
     setattr(kind, name, original)
 
     driver.run(Part(client, user_id="ann", helper=Part(client)), SECRET)
+    conversations._has_had_user = False  # or a driver's block would be the reason for the refusal
     with pytest.raises(UserRequired, match="another library has removed our wrapper"):
         driver.run(Part(client), "This may be the rest of a run of hers")
     with mnemesh.without_user():

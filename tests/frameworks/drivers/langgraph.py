@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+from contextlib import nullcontext
 
 from langchain.agents import create_agent
 from langchain_core.language_models import BaseChatModel
@@ -56,7 +57,7 @@ def graph_of(part, said):
 def run(part, said, stream=False):
     graph = graph_of(part, said)
     given = {"messages": [("user", said)]}
-    with mnemesh.conversation(user_id=part.user_id):
+    with mnemesh.conversation(user_id=part.user_id) if part.user_id else nullcontext():
         if stream:
             return [*graph.stream(given, stream_mode="values")][-1]["messages"][-1].text
         return graph.invoke(given)["messages"][-1].text

@@ -19,7 +19,7 @@ export async function mistakesDoNotCompile() {
 
 test("a user's client sees that user's memories and the general ones", async () => {
   const [cleo, dan] = [memory.forUser("cleo+1 & ü/?#"), memory.forUser("dan")];
-  await memory.remember("The bicycle shop opens at nine");
+  await memory.remember("The bicycle shop opens at nine", { general: true });
   const { id } = await cleo.remember("My bicycle is red", { created_at: new Date(1e12), pinned: true });
   const texts = async (client: Mnemesh) => (await client.recall("bicycle")).results.map((hit) => hit.content).sort();
   assert.deepEqual(await texts(cleo), ["My bicycle is red", "The bicycle shop opens at nine"]);
@@ -138,11 +138,11 @@ test("inside a conversation a call for another user is refused", async () => {
     await assert.rejects(memory.recall("a", { all_users: true }), InvalidArgument);
     await assert.rejects(hal.recall("a"), InvalidArgument);
     await assert.rejects(memory.api.importMemories({ lines: [{ content: "a", user_id: "hal" }] }), InvalidArgument);
-    await assert.rejects(conversation({ user_id: "hal" }, () => 0), InvalidArgument);
+    assert.deepEqual(await conversation({ user_id: "hal" }, currentConversation), { key: undefined, user_id: "hal" });
     assert.deepEqual(await conversation({ key: "inner" }, currentConversation), { key: "inner", user_id: "gus" });
   });
   assert.deepEqual(currentConversation(), { key: undefined, user_id: undefined });
-  for (const given of [{ user_id: "" }, { user_id: null }, { key: 7 }, { userId: "gus" }, "key"]) {
+  for (const given of [{ user_id: "" }, { user_id: 7 }, { key: 7 }, { userId: "gus" }, "key"]) {
     await assert.rejects(conversation(given as object, () => 0), InvalidArgument);
   }
 });

@@ -64,9 +64,9 @@ test("subjects, filters, interests and users choose the deliveries", async () =>
   const ofAnn = await subscribed(buyer.forUser("ann", { include_general: false }).watch({ tags: ["choice"], signal }));
   await scout.forUser("ben").remember("Ben likes green", { tags: ["choice"], visibility: "global" });
   await scout.forUser("ann").remember("Ann likes blue", { tags: ["choice"], visibility: "global" });
-  await scout.remember("Everyone likes red", { tags: ["choice"] });
-  await scout.remember(cells);
-  await scout.remember(ships);
+  await scout.remember("Everyone likes red", { tags: ["choice"], general: true });
+  await scout.remember(cells, { general: true });
+  await scout.remember(ships, { general: true });
   const found = await Promise.all([byInterest, bySubject, byTag, ofAnn].map((watch) => texts(watch, 1)));
   assert.deepEqual(found.flat(), [ships, cells, "Everyone likes red", "Ann likes blue"]);
 });
@@ -85,7 +85,7 @@ test("a busy loop does not get a text that was forgotten meanwhile", async () =>
 test("notices of removals come from the other node, and resume like deliveries", async () => {
   const wish = { tags: ["mirror"], removals: true, signal } as const;
   const watch = await subscribed(buyer.watch(wish));
-  const { id } = await scout.remember("Van 9 leaks oil", { tags: ["mirror"] });
+  const { id } = await scout.remember("Van 9 leaks oil", { tags: ["mirror"], general: true });
   const delivery = (await watch.next()).value!;
   assert.equal(delivery.memory?.content, "Van 9 leaks oil");
   await scout.forget(id);
@@ -110,7 +110,7 @@ test("the node's refusals are thrown, also when a token is revoked during a watc
 test("a watch loses and repeats nothing when its node is killed", async () => {
   const notes = Array.from({ length: 30 }, (_, index) => `Crate ${index} has arrived`);
   const share = async (from: number, to: number) => {
-    for (const note of notes.slice(from, to)) await scout.remember(note, { tags: ["crash"] });
+    for (const note of notes.slice(from, to)) await scout.remember(note, { tags: ["crash"], general: true });
   };
   const watch = await subscribed(buyer.watch({ tags: ["crash"], signal }));
   await share(0, 10);
@@ -123,6 +123,6 @@ test("a watch loses and repeats nothing when its node is killed", async () => {
   const found = [...before, ...(await rest)];
   assert.deepEqual([...found].sort(), [...notes].sort());
   assert.deepEqual(await texts(buyer.watch({ tags: ["crash"], after: 0, signal }), 30), found);
-  await scout.remember("That was all", { tags: ["crash"] });
+  await scout.remember("That was all", { tags: ["crash"], general: true });
   assert.deepEqual([await texts(watch, 1), watch.missed], [["That was all"], 0]);
 });

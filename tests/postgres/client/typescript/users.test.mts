@@ -17,6 +17,7 @@ import { promisify } from "node:util";
 import { conversation, currentConversation, InvalidArgument, Mnemesh, UserRequired, withoutUser } from "mnemesh";
 
 const NOBODY = { key: undefined, user_id: undefined };
+const OUTLIVED = /outside the conversation that it came from/;
 const lenient = await (await new Mnemesh().project("spa")).agent("sauna");
 const strict = await (await new Mnemesh({ requireUser: true }).project("spa")).agent("sauna");
 for (const user of ["ida", "jon"]) await strict.forUser(user).remember(`Secret of ${user}`);
@@ -93,11 +94,11 @@ test("agents inherit the option, and each way to name a user counts", async () =
   assert.equal((await strict.eraseUser("kim")).complete, true);
 });
 
-test("code that outlives its block reads nothing of the user's, and stores for her", async () => {
-  assert.deepEqual(await after(ofIda, () => secrets(lenient)), []);
+test("code that outlives its block cannot read, and stores for its user", async () => {
+  await assert.rejects(after(ofIda, () => secrets(lenient)), OUTLIVED);
   assert.deepEqual(await after(ofIda, currentConversation), NOBODY);
   assert.deepEqual(await after(ofIda, () => secrets(strict.forUser("jon"))), ["Secret of jon"]);
-  await assert.rejects(after(ofIda, () => secrets(strict)), /outside the block that it came from/);
+  await assert.rejects(after(ofIda, () => secrets(strict)), OUTLIVED);
   await assert.rejects(after(ofIda, () => strict.watch()), UserRequired);
   await assert.rejects(after(ofIda, () => strict.api.forget({ query: "Secret", dry_run: true })), UserRequired);
 
@@ -112,16 +113,17 @@ test("code that outlives its block does not overwrite an item that it could not 
     await lenient.api.searchItems({});
     await lenient.api.putItems({ items: [{ namespace: ["health"], key: "allergies", value: {} }] });
   };
-  await assert.rejects(after(ofIda, late), /would replace a user's item/);
+  await assert.rejects(after(ofIda, late), OUTLIVED);
 });
 
-test("a block inherits only from open ones, and not with `inherit: false`", async () => {
+test("a block inherits only from open ones, and not with a `user_id` or `inherit: false`", async () => {
   assert.deepEqual(await after(ofIda, () => conversation({}, currentConversation)), NOBODY);
   const jon = await after(ofIda, () => conversation({ user_id: "jon" }, currentConversation));
   assert.deepEqual(jon, { key: undefined, user_id: "jon" });
   await conversation({ key: "outer", user_id: "ida" }, async () => {
     assert.deepEqual(await conversation({ inherit: false }, currentConversation), NOBODY);
-    assert.deepEqual(await conversation({ user_id: "jon", inherit: false }, () => secrets(strict)), ["Secret of jon"]);
+    assert.deepEqual(await conversation({ user_id: undefined }, currentConversation), NOBODY);
+    assert.deepEqual(await conversation({ user_id: "jon" }, () => secrets(strict)), ["Secret of jon"]);
     assert.deepEqual(await after(ofIda, () => secrets(strict)), ["Secret of ida"], "the outer block is still hers");
   });
   await assert.rejects(withoutUser(() => conversation({ inherit: false }, () => secrets(strict))), UserRequired);
@@ -162,7 +164,7 @@ test("a middleware's block lasts for its request, and not for the next on the co
     const user_id = asked.headers.user as string | undefined;
     const next = () => void text(asked).then(() => secrets(lenient)).then((found) => response.end(String(found)));
     if (user_id === undefined) next();
-    else void conversation({ user_id, inherit: false, until: finished(response) }, next);
+    else void conversation({ user_id, until: finished(response) }, next);
   });
   const answers = [];
   for (const user of ["ida", undefined, "jon", undefined]) {
@@ -188,11 +190,11 @@ test("code that outlives its block does not get the summary of her session", asy
   assert.equal((await strict.forUser("ida").getSession("ticket")).summary, "Ida's summary");
 });
 
-test("a server that was started inside a block serves nothing of its user's", async (t) => {
+test("a server that was started inside a block cannot read for its user", async (t) => {
   const listener: RequestListener = (asked, response) =>
-    void text(asked).then(() => secrets(lenient)).then((found) => response.end(String(found)));
+    void text(asked).then(() => secrets(lenient)).catch((error) => error.name).then((found) => response.end(String(found)));
   const ask = await conversation({ user_id: "ida" }, () => serve(t, listener));
-  for (const _ of [1, 2]) assert.equal(await text((await ask()).response), "");
+  for (const _ of [1, 2]) assert.equal(await text((await ask()).response), "UserRequired");
 });
 
 test("a visitor who hangs up ends the block", async (t) => {
@@ -207,20 +209,22 @@ test("a visitor who hangs up ends the block", async (t) => {
   assert.deepEqual(await late!, NOBODY);
 });
 
-test("a process warns once of a memory for nobody, and once of a late read", async () => {
+test("a process that has had a user refuses a memory for nobody, and a late read", async () => {
   const program = `
     import { conversation, Mnemesh, withoutUser } from "mnemesh";
-    console.warn = (text) => console.log(text.slice(0, 30));
+    const report = (error) => console.log(error.name, error.message.split(". ")[0]);
     const client = new Mnemesh({ url: "127.0.0.1:1", fetch: async () => new Response("{}") });
     await client.remember("before any block");
     await conversation({ user_id: "ida" }, () => client.remember("hers"));
     await withoutUser(() => client.remember("on purpose"));
     await client.recall("a read");
-    console.log("quiet so far");
-    for (const _ of [1, 2]) await client.remember("lost");
-    for (const _ of [1, 2]) await conversation({ user_id: "ida" }, async () => void setTimeout(() => client.recall("late")));`;
+    await client.remember("lost").catch(report);
+    await conversation({ user_id: "ida" }, async () => void setTimeout(() => client.recall("late").catch(report)));`;
   const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "-e", program]);
-  assert.equal(stdout, "quiet so far\nmnemesh: a memory is being sto\nmnemesh: a call reads after it\n");
+  assert.deepEqual(stdout.trim().split("\n"), [
+    "UserRequired this call has no user, and this process serves users",
+    "UserRequired this call is outside the conversation that it came from",
+  ]);
 });
 
 test("without async context, `withoutUser` still permits a call", async () => {

@@ -196,9 +196,8 @@ async def test_a_user_is_restricted_and_after_her_erasure_the_search_is_offered(
     await remember(served, None, f"Write to {ANN} about the refund")
     claim = {"entity": ANN.upper(), "aspect": "life", "claim_key": "home", "value": "In Turku"}
     change = {"operation": "add_claim_value", "payload": claim}
-    await ok(
-        served, "/api/ontology/operations/batch", {"agent_id": "support", "operations": [change]}
-    )
+    batch = {"agent_id": "support", "general": True, "operations": [change]}
+    await ok(served, "/api/ontology/operations/batch", batch)
 
     def walk(page: Page) -> None:
         register(page, f"case of {ANN}", "gdpr-17-1-b")

@@ -20,6 +20,7 @@ import sys
 import threading
 import time
 from collections import Counter
+from contextlib import nullcontext
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -33,7 +34,7 @@ import trio
 import trio.testing
 
 import node.serving.run  # what `mnemesh up` imports
-from mnemesh.client import MemoryDraft, filters, open_client
+from mnemesh.client import MemoryDraft, filters, open_client, without_user
 from node.agentport import listener
 from node.asgi import server
 from ops.tooling.chat_texts import ChatTexts
@@ -55,6 +56,8 @@ ROUNDS = 4
 """Calls of each operation, with different texts, after one that warms up."""
 PAST_SESSIONS = 10
 """Of a user whose messages have real sizes. Each has five exchanges."""
+GENERAL_WRITES = ("remember", "remember_batch", "modify")
+"""The operations that need the mark, since the agent also serves users."""
 NOW = datetime(2025, 6, 30, 12, tzinfo=UTC)
 
 WORDS = {
@@ -146,7 +149,8 @@ class Texts:
 
 async def fill(client, texts, start, end):
     for hundred in range(start // 100, end // 100):
-        await client.remember_batch(texts.notes(50))
+        with without_user():
+            await client.remember_batch(texts.notes(50))
         await client.append_turns(f"chat {hundred}", texts.chat(5), user_id="ann")
         await client.append_turns("chat", texts.chat(20), user_id=f"user {hundred}")
 
@@ -346,7 +350,9 @@ async def measure(folder, dsn):
             for start, size in zip((0, *SIZES), SIZES, strict=False):
                 await fill(client, texts, start, size)
                 for name, operation in calls.items():
-                    for unit, count in (await cost_of(operation)).items():
+                    with without_user() if name in GENERAL_WRITES else nullcontext():
+                        cost = await cost_of(operation)
+                    for unit, count in cost.items():
                         costs[f"{name}: {unit} at {size} memories"] = count
             await count_exchanges()
     return costs

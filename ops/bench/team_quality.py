@@ -39,7 +39,7 @@ def _measure(
     name: str, team: Team, with_cold: bool, node: Node, result: Result, console: Console
 ) -> None:
     console.print(f"{name}: replaying {len(team.messages()):,} turns ...")
-    team_runs.replay(node.workspace, team.runs)
+    team_runs.replay(node, team.runs)
     queries = [each.query for each in team.questions]
     contexts = {
         "bm25s": _by_bm25(passages(team), queries),

@@ -9,6 +9,7 @@ from __future__ import annotations
 import gzip
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import ExitStack
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -16,6 +17,7 @@ from typing import Final
 import msgspec
 
 from mnemesh import BlockingClient
+from ops.mesh.nodes import Node
 
 FILES: Final = "team-runs*.json.gz"
 PROJECT: Final = "team"
@@ -82,10 +84,19 @@ def load(folder: Path) -> dict[str, Team]:
     return teams
 
 
-def replay(workspace: Path, runs: Sequence[Run]) -> None:
+def replay(node: Node, runs: Sequence[Run]) -> None:
     """Let each agent append its turns under the run's key, one at a time; adds the newcomer."""
-    with BlockingClient(workspace) as client:
-        agent = cache(client.project(PROJECT).agent)
+    with ExitStack() as clients:
+
+        @cache
+        def agent(name: str) -> BlockingClient:
+            # Over HTTP, since the client cannot read how an earlier release describes an agent.
+            node.api.post(
+                "/api/agents", {"name": name, "project": PROJECT, "read_policy": "shared"}
+            )
+            return clients.enter_context(BlockingClient(node.workspace, agent=name))
+
+        clients.enter_context(BlockingClient(node.workspace)).project(PROJECT)
         agent(NEWCOMER)
         for run in runs:
             for each in run.messages:

@@ -57,7 +57,7 @@ def run(console: Console, teams: Mapping[str, Team], long_turns: int = LONG_RUN)
 
 def _fill(sides: Sequence[Side], runs: Sequence[Run]) -> None:
     with ThreadPoolExecutor(len(sides)) as pool:
-        list(pool.map(lambda side: team_runs.replay(side.node.workspace, runs), sides))
+        list(pool.map(lambda side: team_runs.replay(side.node, runs), sides))
     wait_until_tuned(sides)
 
 

@@ -11,6 +11,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +21,7 @@ from mnemesh.client import ClientError
 from ops.chaos.chaos_run import run
 from ops.mesh import report
 from ops.mesh.__main__ import FAULTS, WIDTH, stop_nodes
+from ops.mesh.earlier_port import without_new_fields
 from ops.mesh.mesh_run import MeshRun
 from ops.mesh.nodes import compile_kernels, create_nodes
 
@@ -82,7 +84,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     begun = time.monotonic()
     code = None
     try:
-        run(mesh, seed, options.seconds)
+        with without_new_fields() if options.mixed else nullcontext():
+            run(mesh, seed, options.seconds)
     except (*FAULTS, ClientError) as error:
         mesh.findings.failure = f"{type(error).__name__}: {error}"
     except KeyboardInterrupt:

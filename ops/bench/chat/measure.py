@@ -32,6 +32,7 @@ from ops.bench.chat.rounds import Round, Servers, play, postmaster_in, readers_o
 from ops.bench.releases import LAST_RELEASE, export
 from ops.bench.request_load import by_tasks
 from ops.bench.result import Result
+from ops.mesh.earlier_port import without_new_fields
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import ROOT, UP, Node, free_port
 
@@ -326,7 +327,8 @@ class Benchmark:
         # Each client would warn that this node is older than the installed version.
         logging.getLogger("mnemesh.client").setLevel(logging.ERROR)
         checkout = export(LAST_RELEASE, self.folder / "release")
-        with self._other_service("R", self.service.node.config, checkout) as service:
+        config = self.service.node.config
+        with without_new_fields(), self._other_service("R", config, checkout) as service:
             await service.store(service.past())
             self.rounds[f"release_{WARM_UP.name}"].append(await service.play(WARM_UP))
             ratio = self.result.figures["ram_mib"] / resident_mib(service.node)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-from mnemesh.client import Client, MemoryDraft
+from mnemesh.client import Client, MemoryDraft, without_user
 from ops.bench.bench_node import cpu_s, has_chosen_index
 from ops.bench.million.asking import await_full, await_pause, await_resident
 from ops.bench.peers.contender import Answers, Contender, Material, Search, with_cpu
@@ -120,6 +120,7 @@ def _store(node: Node, groups: Sequence[Sequence[str]], clients: int) -> Timing:
             else:
                 await client.remember_batch([MemoryDraft(text) for text in texts])
 
-        return await in_flight(store, groups, clients, len(groups[0]))
+        with without_user():
+            return await in_flight(store, groups, clients, len(groups[0]))
 
     return drive(node.workspace, run)

@@ -29,6 +29,7 @@ from ops.bench.gossip.sharing.team import Team
 from ops.bench.gossip.sharing.texts import choose_texts
 from ops.bench.releases import export
 from ops.bench.result import Result
+from ops.mesh.earlier_port import without_new_fields
 from ops.mesh.mesh_run import NotInTime
 from ops.mesh.nodes import ROOT, NodeFailed, await_exit
 from ops.mesh.writers import FeedError
@@ -138,6 +139,7 @@ class _Benchmark:
             self.result.figures[f"{EARLIER}commit"] = commit
             # Each client would warn that its node is older than the installed version.
             logging.getLogger("mnemesh.client").setLevel(logging.ERROR)
+            stack.enter_context(without_new_fields())
             sides.append(_Side(EARLIER, team("earlier", checkout), self.earlier_costs))
         return sides
 

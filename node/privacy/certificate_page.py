@@ -1,7 +1,8 @@
 """Renders a certificate of erasure as one HTML page in plain language, to print or to send.
 
 Except for the names of nodes, the page is derived only from the signed documents. It contains no
-memory texts, and does not name whose data was erased.
+memory texts, and does not name whose data was erased. Its wording is in
+`templates/certificate.html`.
 """
 
 from __future__ import annotations
@@ -9,18 +10,18 @@ from __future__ import annotations
 import base64
 import json
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from html import escape
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from erasure.issue import WAITING
 from erasure.offline.__main__ import verify_folder
 from erasure.offline.glossary import TIERS
-from erasure.offline.report import Report, printable
+from erasure.offline.report import Report
 from erasure.offline.schema import Doc
 from erasure.offline.summary import SCOPES, retained_text
+from node.privacy.pages import render
 
 CONTRADICTORY: Final = "The documents contradict each other: do not rely on them."
 BASES: Final = {"contract": "a contract", "retention": "the end of a retention period"}
@@ -50,18 +51,17 @@ ANSWERS: Final = {
     "expelled": "left the mesh without responding",
     "unreachable": "has not responded",
 }
-STYLE: Final = """
-body { font: 11pt/1.45 sans-serif; max-width: 46em; margin: 2em auto; padding: 0 1em }
-h1 { font-size: 1.6em } h2 { font-size: 1.15em; margin-top: 1.6em }
-table { border-collapse: collapse; width: 100% }
-th, td { text-align: left; vertical-align: top; padding: .25em .6em .25em 0;
-  border-bottom: 1px solid #ccc }
-td.n, th.n { text-align: right } code { font-size: .9em }
-.n + :not(.n) { padding-left: 1em; border-left: 1px solid #ccc }
-.facts, li, code, td:first-child { overflow-wrap: anywhere } .facts th { min-width: 9em }
-@media (max-width: 30em) { table { font-size: .8em } }
-@media print { body { margin: 0; max-width: none } tr, li { break-inside: avoid } }
-"""
+
+
+class _TierRow(NamedTuple):
+    """The records of one tier: a table, cache or file that was searched."""
+
+    name: str
+    found: int
+    removed: int
+    recomputed: int  # summaries that were rebuilt without the erased inputs
+    kept: int
+    state: str
 
 
 def verify_exported(files: Mapping[str, bytes]) -> Report:
@@ -96,33 +96,24 @@ def certificate_page(
     """
     names = names or {}
     stated = _predicate(certificate)
-    closed = _predicate(closure)["recipients"] if closure else ()
-    answers = {one["node_id"]: ANSWERS[one["status"]] for one in closed}
-    for one in map(_statement, receipts):  # also the erasure requests, and late receipts
-        if one["predicateType"] == Doc.RECEIPT.predicate_type:
-            answers[one["predicate"]["node_id"]] = _receipt_text(one["predicate"])
     summary = report.summary
-    sections = (
-        *((head, _list(lines, _marked)) for head, lines in (summary.sections if summary else ())),
-        ("Contradictions", _list(f"{one.document}: {one.message}" for one in report.causes)),
-        ("Request", _facts(_request_facts(stated, names))),
-        ("What was found and deleted", _tiers(stated["tiers"], report.levels)),
-        ("Other nodes", _nodes(answers, stated["recipients"]["n"], names)),
-        ("Encrypted backups", _list(report.destroyed_keys)),
-        ("Kept on purpose", _list(kept_texts(stated, report))),
-        ("Not covered by this certificate", _list(uncovered_places(report))),
-        ("Digests and signature", _facts(_seals(certificate, stated))),
-        ("How to verify", _verification_help(stated, report)),
-    )
-    state = summary.headline if summary else CONTRADICTORY
-    parts = "".join(f"<h2>{_html(head)}</h2>{part}" for head, part in sections if part)
-    body = f"<p><strong>{_html(state)}</strong></p>{parts}"
-    return (
-        '<!doctype html><html lang="en"><head><meta charset="utf-8">'
-        '<meta name="viewport" content="width=device-width">'
-        f"<title>Certificate of erasure</title><style>{STYLE}</style></head><body>"
-        f"<h1>Certificate of erasure</h1>{body}"
-        "</body></html>\n"
+    tiers = _tier_rows(stated["tiers"], report.levels)
+    answers = _answers(receipts, closure)
+    return render(
+        "certificate.html",
+        headline=summary.headline if summary else CONTRADICTORY,
+        summary=summary.sections if summary else (),
+        contradictions=[f"{one.document}: {one.message}" for one in report.causes],
+        request=_request_facts(stated, names),
+        tiers=tiers,
+        empty_tiers=len(stated["tiers"]) - len(tiers),
+        nodes=_node_facts(answers, stated["recipients"]["n"], names),
+        destroyed_keys=report.destroyed_keys,
+        kept=kept_texts(stated, report),
+        uncovered=uncovered_places(report),
+        seals=_seals(certificate, stated),
+        erasure_id=stated["erasure_id"],
+        sha256=report.facts["certificate sha256"],
     )
 
 
@@ -165,14 +156,14 @@ def _receipt_text(receipt: Mapping[str, Any]) -> str:
     return ANSWERS[receipt["status"]] + note
 
 
-def _html(value: object) -> str:
-    return escape(printable(str(value)))
-
-
-def _marked(text: str) -> str:
-    """`_html` with the commands between backticks as code."""
-    parts = enumerate(map(_html, text.split("`")))
-    return "".join(f"<code>{part}</code>" if number % 2 else part for number, part in parts)
+def _answers(receipts: Iterable[bytes], closure: bytes | None) -> dict[str, str]:
+    """What each other node has answered, by its id. A late receipt overrides the closure."""
+    closed = _predicate(closure)["recipients"] if closure else ()
+    answers = {one["node_id"]: ANSWERS[one["status"]] for one in closed}
+    for one in map(_statement, receipts):  # the erasure requests are among them
+        if one["predicateType"] == Doc.RECEIPT.predicate_type:
+            answers[one["predicate"]["node_id"]] = _receipt_text(one["predicate"])
+    return answers
 
 
 def _request_facts(
@@ -191,79 +182,33 @@ def _request_facts(
     yield "Node", f"{_node(stated['node_id'], names)} in the installation {stated['mesh_id']}"
 
 
-def _facts(pairs: Iterable[tuple[str, object]]) -> str:
-    rows = "".join(
-        f"<tr><th>{_html(name)}</th><td>{_html(value)}</td></tr>" for name, value in pairs
-    )
-    return f"<table class=facts>{rows}</table>" if rows else ""
-
-
-def _tiers(tiers: Mapping[str, Mapping[str, Any]], levels: Mapping[str, str]) -> str:
-    """The counts for each tier: a table, cache or file that was searched.
+def _tier_rows(tiers: Mapping[str, Mapping[str, Any]], levels: Mapping[str, str]) -> list[_TierRow]:
+    """The tiers in which something was found.
 
     `levels` say how thoroughly later documents state that the records are removed.
     """
-    found = {name: tier for name, tier in tiers.items() if tier["found"]}
-    if not found:
-        return f"<p>{len(tiers)} locations were searched and contained no matching data.</p>"
-    head = "".join(
-        f"<th{' class=n' if number else ''}>{name}</th>"
-        for name, number in (
-            ("Records", False),
-            ("found", True),
-            ("removed", True),
-            ("recomputed", True),
-            ("kept", True),
-            ("state", False),
+    return [
+        _TierRow(
+            name=TIERS.get(name, name),
+            found=tier["found"],
+            removed=tier["removed"] + tier["dropped"],  # dropped: summaries with too few inputs
+            recomputed=tier["recomputed"],
+            kept=tier["retained"],
+            state=STATES[levels.get(name, tier["level"])],
         )
-    )
-    rows = "".join(
-        f"<tr><td>{_html(TIERS.get(name, name))}</td>"
-        + "".join(
-            f"<td class=n>{n}</td>"
-            for n in (
-                tier["found"],
-                tier["removed"] + tier["dropped"],  # dropped: summaries left with too few inputs
-                tier["recomputed"],  # summaries rebuilt without the erased inputs
-                tier["retained"],
-            )
-        )
-        + f"<td>{STATES[levels.get(name, tier['level'])]}</td></tr>"
-        for name, tier in found.items()
-    )
-    searched = (
-        f"<p>{len(tiers) - len(found)} other locations were searched and contained no matching "
-        "data.</p>"
-    )
-    return f"<table><tr>{head}</tr>{rows}</table>{searched}"
+        for name, tier in tiers.items()
+        if tier["found"]
+    ]
 
 
-def _nodes(answers: Mapping[str, str], expected: int, names: Mapping[str, str]) -> str:
-    missing = max(expected - len(answers), 0)
-    rows = [
+def _node_facts(
+    answers: Mapping[str, str], expected: int, names: Mapping[str, str]
+) -> list[tuple[str, str]]:
+    """Each node with its answer, and how many of the `expected` answers are missing."""
+    facts = [
         (f"Node {_node(node_id, names)}", answer) for node_id, answer in sorted(answers.items())
     ]
-    if missing:
-        rows.append((f"{missing} more", "no response yet"))
-    return _facts(rows) or "<p>No other node needed to be notified.</p>"
-
-
-def _list(lines: Iterable[str], as_html: Callable[[str], str] = _html) -> str:
-    items = "".join(f"<li>{as_html(line)}</li>" for line in lines)
-    return f"<ul>{items}</ul>" if items else ""
-
-
-def _verification_help(stated: Mapping[str, Any], report: Report) -> str:
-    commands: Sequence[str] = (
-        f"mnemesh certificate {stated['erasure_id']} -o evidence.zip",
-        "mnemesh verify evidence.zip --trust trust.json",
-    )
-    return (
-        "<p>This page is a summary; the signed documents are the evidence. The operator exports "
-        "them with the first command. The second verifies them on any machine, without a node or "
-        "network. Obtain <code>trust.json</code>, which holds the nodes' public keys, from a "
-        "source other than the operator.</p>"
-        + "".join(f"<p><code>{_html(command)}</code></p>" for command in commands)
-        + f"<p>SHA-256 of the certificate: <code>{_html(report.facts['certificate sha256'])}</code>"
-        "</p>"
-    )
+    missing = expected - len(answers)
+    if missing > 0:
+        facts.append((f"{missing} more", "no response yet"))
+    return facts

@@ -1,6 +1,6 @@
-"""Writes a person's copy of their data as one HTML page in plain language, piece by piece. No IO.
+"""Writes a person's copy of their data as one HTML page in plain language, piece by piece.
 
-The page has no script and loads nothing, and every stored text in it is escaped.
+The page has no script and loads nothing. Its wording is in `templates/copy_*.html`.
 """
 
 from __future__ import annotations
@@ -9,12 +9,11 @@ import json
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime
-from html import escape
-from typing import Final, NamedTuple
+from datetime import datetime
+from typing import Final, NamedTuple, TypeAlias
 
 from node.privacy import asks
-from node.privacy.certificate_page import STYLE
+from node.privacy.pages import counted, render
 from storage.rows.privacy.personal_texts import Entry, Section, Text
 
 PAGE_NAME: Final = "your-data.html"
@@ -44,13 +43,8 @@ PERIODS: Final = {
 }
 """The categories of the node's retention periods that can have a person's texts."""
 UNITS: Final = {"s": "second", "m": "minute", "h": "hour", "d": "day", "w": "week", "y": "year"}
-TEXT_STYLE: Final = """
-.entry { margin: .7em 0 } .about, .remark { color: #555; font-size: .9em; margin: 0 }
-.about { break-after: avoid } .about b { color: #000 }
-.text { white-space: pre-wrap; overflow-wrap: anywhere; margin: 0 }
-h3 { font-size: 1em; margin-top: 1.6em; border-bottom: 1px solid #ccc; break-after: avoid }
-.missing { border: 2px solid; padding: .5em .8em }
-"""
+_Period: TypeAlias = tuple[str, str]
+"""A kind of data, and how long it is kept."""
 
 
 class Place(NamedTuple):
@@ -60,37 +54,37 @@ class Place(NamedTuple):
     descriptions: Sequence[asks.Description]
 
 
+class _Server(NamedTuple):
+    """What the page says about a node that has some of the texts."""
+
+    name: str
+    texts: int
+    oldest: datetime
+    newest: datetime
+    is_held: bool  # a legal hold keeps some of the texts
+    readers: list[tuple[str, int]]  # each agent, and how many of the texts it can read
+    ai_services: list[str]
+
+
 def beginning(
     user_id: str | None, now: datetime, counts: Mapping[Section, int], missing: Sequence[str]
 ) -> str:
-    """The title and the contents. Without a `user_id`, the texts are the matches of a search."""
-    whose = "that mention you" if user_id is None else f"under the user ID “{_own(user_id)}”"
-    links = [
-        f'<li><a href="#{section}">{heading}</a>: {_counted(counts[section], "text")}</li>'
+    """The title and the contents. Without a `user_id`, the texts are the matches of a search.
+
+    `missing` has the names of the nodes that could not be read.
+    """
+    contents = [
+        (section, heading, counts[section])
         for section, (heading, _) in HEADINGS.items()
         if counts.get(section)
     ]
-    return f"""<!doctype html>
-<html lang="en"><head><meta charset="utf-8">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
-<title>A copy of your data</title><style>{STYLE}{TEXT_STYLE}</style></head><body><main>
-<h1>A copy of your data</h1>
-<p>This page has the texts {whose} in the memory of our AI assistants, as of {_day(now)}.
-All times are in UTC. The file {LINES_NAME} has the same texts with their technical details, in a
-form that programs can read.</p>
-{warning(missing)}
-<ul>{"".join(links) or "<li>No texts were found.</li>"}
-<li><a href="#about">Where the data is, who has received it, and how long it is kept</a></li></ul>
-"""
-
-
-def warning(missing: Sequence[str]) -> str:
-    if not missing:
-        return ""
-    return (
-        '<p class="missing"><strong>This copy may be incomplete.</strong> '
-        f"We could not read everything on {_named('server', missing)}.</p>"
+    return render(
+        "copy_beginning.html",
+        user_id=user_id,
+        now=now,
+        lines_name=LINES_NAME,
+        contents=contents,
+        missing=missing,
     )
 
 
@@ -103,84 +97,28 @@ class TextWriter:
         self._conversation: bytes | None = None
 
     def write(self, texts: Iterable[tuple[Entry, Text, str]]) -> str:
-        """`texts` come with the names of their agents."""
-        parts = []
+        """The HTML of the next texts, which come with the names of their agents."""
+        return render(
+            "copy_texts.html",
+            texts=self._with_beginnings(texts),
+            user_id=self._user_id,
+            headings=HEADINGS,
+            states=STATES,
+            fields=_fields,
+        )
+
+    def _with_beginnings(
+        self, texts: Iterable[tuple[Entry, Text, str]]
+    ) -> Iterator[tuple[Entry, Text, str, bool, bool]]:
+        """Add to each text whether it begins a section, and whether it begins a conversation."""
         for entry, text, agent in texts:
-            parts += [self._headings(entry), self._entry(entry, text, agent)]
-        return "".join(parts)
-
-    def _headings(self, entry: Entry) -> str:
-        html = ""
-        if entry.section != self._section:
+            begins_section = entry.section != self._section
             self._section = entry.section
-            heading, about = HEADINGS[entry.section]
-            html += f'<h2 id="{entry.section}">{heading}</h2><p>{about}</p>\n'
-        if entry.section == "conversations" and entry.series != self._conversation:
-            self._conversation = entry.series
-            html += f"<h3>Conversation of {_day(entry.created_at)}</h3>\n"
-        return html
-
-    def _entry(self, entry: Entry, text: Text, agent: str) -> str:
-        at = text.created_at.astimezone(UTC)
-        about = f"<b>{self._author(entry, text, agent)}</b>, {_day(at)}, {at:%H:%M}"
-        # A program sets the labels of turns and items, but a match may be in one of them.
-        is_note = entry.section == "notes" and text.item_key is None
-        said = _remarks(text, shows_labels=is_note or self._user_id is None)
-        remarks = "".join(f'<p class="remark">{each}</p>' for each in said)
-        shown = text.text if text.item_key is None else "\n".join(_fields(text.text))
-        return (
-            f'<div class="entry"><p class="about">{about}</p>'
-            f'<p class="text" dir="auto">{escape(shown)}</p>{remarks}</div>\n'
-        )
-
-    def _author(self, entry: Entry, text: Text, agent: str) -> str:
-        assistant = f"the assistant {_own(agent)}"
-        if entry.section == "queries":
-            return f"Search by {assistant}"
-        if entry.section == "facts" and text.is_summary:
-            return "Summary of a conversation"
-        if entry.section == "facts":
-            return self._subject(text)
-        if text.item_key is not None:
-            return f"Record “{_own(text.item_key)}” of {assistant}"
-        if entry.section == "notes":
-            return f"Note by {assistant}" + (f", from {_own(text.who)}" if text.who else "")
-        if self._user_id is not None and text.who in ("user", self._user_id):
-            return "You"
-        speakers = {
-            "user": "A user",
-            "assistant": f"Assistant {_own(agent)}",
-            "tool": f"Result of a tool of {assistant}",
-            "document": "Attached text",
-        }
-        return speakers.get(text.who or "assistant") or _own(text.who or "")
-
-    def _subject(self, fact: Text) -> str:
-        if fact.entity is None:
-            return "Fact"
-        is_user = self._user_id is not None and fact.entity.lower() in (
-            "user",
-            self._user_id.lower(),
-        )
-        key = f" ({_own(fact.claim_key.replace('_', ' '))})" if fact.claim_key else ""
-        return f"About {'you' if is_user else _own(fact.entity)}{key}"
-
-
-def _remarks(text: Text, *, shows_labels: bool) -> Iterator[str]:
-    if text.holds_from:
-        yield f"Applies from {escape(text.holds_from)}."
-    if text.holds_until:
-        yield f"Applies until {escape(text.holds_until)}."
-    if text.state in STATES:
-        yield STATES[text.state]
-    elif text.expires_at is not None:
-        yield f"It will be deleted after {_day(text.expires_at)}."
-    if shows_labels and text.tags:
-        yield f"Labels: {', '.join(map(_own, text.tags))}"
-    if shows_labels and text.metadata not in (None, "{}"):
-        yield f"Details: {_own('; '.join(_fields(text.metadata or '')))}"
-    for earlier in text.earlier:
-        yield f'Earlier version: <span class="text" dir="auto">{escape(earlier)}</span>'
+            is_turn = entry.section == "conversations"
+            begins_conversation = is_turn and entry.series != self._conversation
+            if begins_conversation:
+                self._conversation = entry.series
+            yield entry, text, agent, begins_section, begins_conversation
 
 
 def _fields(json_object: str) -> list[str]:
@@ -201,116 +139,68 @@ def ending(places: Sequence[Place], names: Mapping[bytes, str], missing: Sequenc
     places = [
         place for place in places if any(one.holdings.found.groups for one in place.descriptions)
     ]
-    return f"""<h2 id="about">About this data</h2>
-<p>We store it so that our assistants can take earlier conversations and notes into account when
-they answer. It comes from conversations with them, and from the programs that they work with.</p>
-<h3>Where it is</h3>{_list(_locations(places, names))}
-<h3>Who has received it</h3>{_list(_recipients(places))}
-<h3>How long it is kept</h3>{"".join(_periods(places))}
-<h3>Your rights</h3>
-<p>You can ask us to correct or delete this data, or to restrict its use, and you can object to its
-use. You can also complain to a data protection authority.</p>
-{warning(missing)}</main></body></html>
-"""
-
-
-def _locations(places: Sequence[Place], names: Mapping[bytes, str]) -> Iterator[str]:
-    elsewhere = set()
+    servers_by_periods: dict[tuple[_Period, ...], list[str]] = {}
     for place in places:
-        found = [each.holdings.found for each in place.descriptions]
-        groups = [group for each in found for group in each.groups]
-        count = _counted(sum(group.n for group in groups), "text")
-        first = _day(min(group.oldest for group in groups))
-        last = _day(max(group.newest for group in groups))
-        period = f"from {first}" if first == last else f"from {first} to {last}"
-        held = " A legal hold keeps some or all of them from being deleted."
-        is_held = any(each.holds for each in found)
-        yield f"Our server {_own(place.name)} has {count}, {period}.{held if is_held else ''}"
-        elsewhere |= {
-            names.get(one.peer_id, one.peer_id.hex()[:8]) for each in found for one in each.copies
-        }
-    if len(places) > 1:
-        yield "A text can be on several servers, and is shown only once above."
-    if others := sorted(elsewhere - {place.name for place in places}):
-        yield f"Copies of some texts may also be on {_named('server', others)}."
+        servers_by_periods.setdefault(_periods(place), []).append(place.name)
+    return render(
+        "copy_ending.html",
+        servers=[_server(place) for place in places],
+        other_servers=_other_servers(places, names),
+        servers_by_periods=servers_by_periods,
+        missing=missing,
+    )
 
 
-def _recipients(places: Sequence[Place]) -> Iterator[str]:
-    for place in places:
-        readers = Counter[str]()
-        for each in place.descriptions:
-            readers.update(dict(each.holdings.readers))
-        where = f"on the server {_own(place.name)}"
-        for agent, count in sorted(readers.items()):
-            yield f"The assistant {_own(agent)} {where} can read {_counted(count, 'text')}."
-        if hosts := sorted({host for each in place.descriptions for host in each.servers}):
-            yield (
-                f"Texts {where} may have been sent to {_named('AI service', hosts)}, to make them "
-                "searchable or to derive facts."
-            )
-    if places:
-        yield "An assistant may pass the texts that it can read to the AI model that it uses."
+def _server(place: Place) -> _Server:
+    found = [each.holdings.found for each in place.descriptions]
+    groups = [group for each in found for group in each.groups]
+    readers = Counter[str]()
+    for each in place.descriptions:
+        readers.update(dict(each.holdings.readers))
+    return _Server(
+        name=place.name,
+        texts=sum(group.n for group in groups),
+        oldest=min(group.oldest for group in groups),
+        newest=max(group.newest for group in groups),
+        is_held=any(each.holds for each in found),
+        readers=sorted(readers.items()),
+        ai_services=sorted({host for each in place.descriptions for host in each.servers}),
+    )
 
 
-def _periods(places: Sequence[Place]) -> Iterator[str]:
-    """One table for all nodes that keep data equally long."""
-    by_rows: dict[tuple[tuple[str, str], ...], list[str]] = {}
-    for place in places:
-        periods = (one for each in place.descriptions for one in each.holdings.retention)
-        rows = tuple(dict.fromkeys(filter(None, map(_period, periods))))
-        by_rows.setdefault(rows, []).append(place.name)
-    for rows, servers in by_rows.items():
-        if len(by_rows) > 1:
-            yield f"<p>On {_named('server', servers)}:</p>"
-        cells = "".join(
-            f'<tr><th scope="row">{what}</th><td>{kept}</td></tr>' for what, kept in rows
-        )
-        yield f"<table>{cells}</table>"
+def _other_servers(places: Sequence[Place], names: Mapping[bytes, str]) -> list[str]:
+    """The names of the nodes that may have copies and are not among `places`."""
+    descriptions = [each for place in places for each in place.descriptions]
+    peer_ids = {copies.peer_id for each in descriptions for copies in each.holdings.found.copies}
+    peers = {names.get(peer_id, peer_id.hex()[:8]) for peer_id in peer_ids}
+    return sorted(peers - {place.name for place in places})
 
 
-def _period(period: Mapping[str, str]) -> tuple[str, str] | None:
+def _periods(place: Place) -> tuple[_Period, ...]:
+    """The retention periods of a node that concern a person's texts, each once."""
+    periods = [_period(one) for each in place.descriptions for one in each.holdings.retention]
+    return tuple(dict.fromkeys(period for period in periods if period is not None))
+
+
+def _period(period: Mapping[str, str]) -> _Period | None:
     category = period.get("category", "")
     kept = period.get("kept", "")
-    is_rule = period.get("purpose") == "answering agents" and category != "memories"
-    if is_rule:
-        return escape(category[:1].upper() + category[1:]), _in_words(kept)
     if category == "memories":
         has_rules = "rule" in period.get("note", "")
-        return PERIODS[
-            category
-        ], f"until they are deleted{', unless a period above applies' * has_rules}"
+        exception = ", unless a period above applies" if has_rules else ""
+        return PERIODS[category], f"until they are deleted{exception}"
+    is_rule = period.get("purpose") == "answering agents"
+    if is_rule:
+        return category[:1].upper() + category[1:], _in_words(kept)
     if category == "backups" and kept == "not stated":
         return PERIODS[category], "no period has been set; please ask us"
     return (PERIODS[category], _in_words(kept)) if category in PERIODS else None
 
 
 def _in_words(duration: str) -> str:
-    """`1d12h` as `1 day 12 hours`."""
+    """`1d12h` as `1 day 12 hours`: a period is stated exactly, in the units that it was set in."""
     if not re.fullmatch(r"(\d+[smhdwy])+", duration):
-        return escape(duration)
-    parts = [(int(count), UNITS[unit]) for count, unit in re.findall(r"(\d+)(\w)", duration)]
-    return " ".join(_counted(*each) for each in parts if each[0]) or "not kept"
-
-
-def _list(items: Iterable[str]) -> str:
-    lines = "".join(f"<li>{each}</li>" for each in items)
-    return f"<ul>{lines}</ul>" if lines else "<p>No stored texts were found.</p>"
-
-
-def _named(noun: str, names: Sequence[str]) -> str:
-    *others, last = map(_own, names)
-    return f"the {noun}s {', '.join(others)} and {last}" if others else f"the {noun} {last}"
-
-
-def _own(text: str) -> str:
-    """A name that somebody has chosen, which must not change the direction of the line."""
-    return f"<bdi>{escape(text)}</bdi>"
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
-
-
-def _day(moment: datetime) -> str:
-    at = moment.astimezone(UTC)
-    return f"{at.day} {at:%B} {at.year}"
+        return duration
+    parts = re.findall(r"(\d+)(\w)", duration)
+    words = [counted(int(count), UNITS[unit]) for count, unit in parts if int(count)]
+    return " ".join(words) or "not kept"

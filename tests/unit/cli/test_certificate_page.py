@@ -27,7 +27,7 @@ def test_the_page_says_what_was_asked_found_and_answered(tmp_path: Path) -> None
         "The data is erased from every node that answered.</strong>",
         "1 node left without answering, and may still have copies.",
         "the data of an agent",
-        "<td>memories, and the agent&#x27;s record</td><td class=n>6</td><td class=n>5</td>",
+        "<td>memories, and the agent&#39;s record</td><td class=n>6</td><td class=n>5</td>",
         "<td>deleted and overwritten</td>",
         f"<th>Node {example.node('c').hex()}</th><td>had no copies</td>",
         example.digest("certificate").hex(),

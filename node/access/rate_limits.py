@@ -7,12 +7,14 @@ from collections.abc import Callable, Hashable
 from datetime import datetime
 from typing import Final
 
+from cachetools import LRUCache
+
 from node.access.refusals import TooManyRequests
 from node.config.sections import RateLimit, VolumeLimit
 from node.config.units import format_duration
 
 MAX_COUNTERS: Final = 10_000
-"""Maximum number of rate counters; the oldest is evicted first. A restart resets all."""
+"""Maximum number of rate counters; the least recently used goes first. A restart resets all."""
 
 
 class RateLimiter:
@@ -21,7 +23,7 @@ class RateLimiter:
     def __init__(self, wall: Callable[[], datetime]) -> None:
         self._wall = wall
         self._lock = threading.Lock()
-        self._counts: dict[tuple[Hashable, str], tuple[int, int, int]] = {}
+        self._counts: LRUCache[tuple[Hashable, str], tuple[int, int, int]] = LRUCache(MAX_COUNTERS)
         """By actor and operation: start of the fixed window in ms, calls and bytes in it."""
 
     def spend(
@@ -42,8 +44,6 @@ class RateLimiter:
                 used = used_bytes = 0
             is_full = most is not None and used_bytes >= most
             if not is_full and (used < limit.max or not calls):
-                if key not in self._counts and len(self._counts) >= MAX_COUNTERS:
-                    self._counts.pop(next(iter(self._counts)))
                 self._counts[key] = (start, used + calls, used_bytes + size)
                 return
         allowed = f"{most} bytes" if is_full else f"{limit.max} calls"

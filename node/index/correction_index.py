@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 import trio
+from cachetools import FIFOCache
 
 from storage.model import AgentId, Memory, MemoryId, ProjectId
 
@@ -56,7 +57,9 @@ class CorrectionIndex:
         self._claims: dict[MemoryId, tuple[MemoryId, ...]] = {}
         self._recent: dict[MemoryId, tuple[MemoryId, ...]] = {}
         self._named: set[MemoryId] = set()
-        self._remote: dict[MemoryId, tuple[ProjectId | None, Predecessor]] = {}
+        self._remote: FIFOCache[MemoryId, tuple[ProjectId | None, Predecessor]] = FIFOCache(
+            MAX_REMOTE
+        )
 
     def may_name(self, ids: Iterable[MemoryId]) -> bool:
         """Whether a stored correction may name any of these memories."""
@@ -114,10 +117,7 @@ class CorrectionIndex:
         role: Role = NO_ROLE,
     ) -> None:
         """Note a general memory that another node returned to a recall."""
-        self._remote.pop(memory_id, None)
         self._remote[memory_id] = project_id, Predecessor(memory_id, False, corrects, role)
-        if len(self._remote) > MAX_REMOTE:
-            del self._remote[next(iter(self._remote))]
 
     def remote(self, memory_id: MemoryId, project_id: ProjectId) -> Predecessor | None:
         """A recent remote hit in this project; None if there was no such hit."""

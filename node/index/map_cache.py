@@ -59,7 +59,10 @@ class MemoryMap:
 
 
 class MapCache:
-    """The most recent maps. Erasures read and drop them from worker threads."""
+    """The most recent maps. Erasures read and drop them from worker threads.
+
+    It is a plain dictionary, whose single operations are atomic; those of cachetools are not.
+    """
 
     def __init__(self) -> None:
         self._maps: dict[MapKey, MemoryMap] = {}

@@ -18,6 +18,7 @@ from typing import Any, Final
 import httpx
 import numpy as np
 import trio
+from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, stop_after_attempt
 
 from node.embed.connection import (
     certificate_problem,
@@ -185,22 +186,26 @@ class RemoteEmbedder:
         body: dict[str, Any] = {"model": self._model, "input": batch, "encoding_format": "float"}
         if with_dimensions:
             body["dimensions"] = self.dimension
-        attempt = 0
-        while True:
-            try:
-                vectors = self._vectors(await self._post(body, len(batch)), len(batch))
-            except _RetryableFailure as busy:
-                is_last = attempt == RETRIES
-                if busy.status == 500 and (is_last or not retries_500):
-                    raise _Refused(500, _Cause.INTERNAL_ERROR) from busy
-                if is_last:
-                    raise EmbeddingUnavailable(f"the embedding server {busy.why}") from busy
-                wait = BACKOFF_S * 2**attempt if busy.wait_s is None else busy.wait_s
-            else:
-                self._has_answered = True
-                return vectors
-            await trio.sleep(min(wait, MAX_WAIT_S))
-            attempt += 1
+
+        def is_retried(error: BaseException) -> bool:
+            return isinstance(error, _RetryableFailure) and (retries_500 or error.status != 500)
+
+        retrying = AsyncRetrying(
+            retry=retry_if_exception(is_retried),
+            stop=stop_after_attempt(1 + RETRIES),
+            wait=_backoff_s,
+            sleep=trio.sleep,
+            reraise=True,
+        )
+        try:
+            answer: bytes = await retrying(self._post, body, len(batch))
+        except _RetryableFailure as failure:
+            if failure.status == 500:
+                raise _Refused(500, _Cause.INTERNAL_ERROR) from failure
+            raise EmbeddingUnavailable(f"the embedding server {failure.why}") from failure
+        vectors = self._vectors(answer, len(batch))
+        self._has_answered = True
+        return vectors
 
     async def _post(self, body: Mapping[str, Any], count: int) -> bytes:
         limit = count * self.dimension * _BYTES_PER_NUMBER + _BYTES_PER_ANSWER
@@ -301,6 +306,14 @@ class _Refused(Exception):
         """Whether the length of the text may be the cause."""
         shortest = SHORTEST_IF_TOO_LONG if self.cause is _Cause.TOO_LONG else SHORTEST
         return self.cause is not _Cause.NO_VECTOR and len(text) >= 2 * shortest
+
+
+def _backoff_s(state: RetryCallState) -> float:
+    """The wait before the next attempt: what the server asked for, or else twice the last."""
+    failure = state.outcome.exception() if state.outcome else None
+    if isinstance(failure, _RetryableFailure) and failure.wait_s is not None:
+        return min(failure.wait_s, MAX_WAIT_S)
+    return BACKOFF_S * 2.0 ** (state.attempt_number - 1)
 
 
 def _error_of(response: httpx.Response, body: bytes) -> Exception:

@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 
 import msgspec
 import trio
+from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, wait_fixed
 
 from erasure import selection
 from erasure.selection import Consent
@@ -187,15 +188,24 @@ async def _holdings_of(
 
 async def _ask_patiently(mesh: GossipContext, member: NodeId, asked: OfficerAsk) -> bytes:
     """A member's answer; it is asked again while it is busy. Raises as `OfficerExchange.ask`."""
-    deadline = trio.current_time() + BUSY_WAIT_S
-    while True:
+
+    async def ask() -> bytes:
+        nonlocal asked
         try:
             return await mesh.officers.ask(member, asked)
         except MemberBusy:
-            if trio.current_time() >= deadline:
-                raise
-        await trio.sleep(BUSY_PAUSE_S)
-        asked = msgspec.structs.replace(asked, number=mesh.replica.node.random_bytes(16))
+            # The next attempt is a request of its own.
+            asked = msgspec.structs.replace(asked, number=mesh.replica.node.random_bytes(16))
+            raise
+
+    retrying = AsyncRetrying(
+        retry=retry_if_exception_type(MemberBusy),
+        stop=stop_after_delay(BUSY_WAIT_S),
+        wait=wait_fixed(BUSY_PAUSE_S),
+        sleep=trio.sleep,
+        reraise=True,
+    )
+    return await retrying(ask)
 
 
 def _read(data: bytes, kind: type[T]) -> T:

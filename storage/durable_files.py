@@ -1,4 +1,8 @@
-"""Writes of files that survive a power loss, and a lock for set-up that must happen once."""
+"""Atomic writes of files that survive a power loss, and locks between processes.
+
+The locks call `flock` themselves, because filelock can lock only a file of its own. Ours are on
+folders that must not gain a file, such as `/etc`, or on a file that holds its owner's pid.
+"""
 
 from __future__ import annotations
 
@@ -50,23 +54,32 @@ def locked_folder(folder: Path) -> Iterator[None]:
     """
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        deadline = time.monotonic() + LOCK_TIMEOUT_S
-        while not _try_lock(handle):
-            if time.monotonic() > deadline:
-                raise OSError(errno.EBUSY, f"another process keeps {folder} locked", str(folder))
-            time.sleep(LOCK_PAUSE_S)
+        if not _lock_if_supported(handle):
+            raise OSError(errno.EBUSY, f"another process keeps {folder} locked", str(folder))
         yield
     finally:
         os.close(handle)
 
 
-def _try_lock(handle: int) -> bool:
+def try_lock(handle: int, timeout_s: float = 0.0) -> bool:
+    """Lock an open file or folder until it is closed; False if another holder keeps it locked."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        try:
+            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            if time.monotonic() >= deadline:
+                return False
+            time.sleep(LOCK_PAUSE_S)
+        else:
+            return True
+
+
+def _lock_if_supported(folder_handle: int) -> bool:
     try:
-        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
+        return try_lock(folder_handle, LOCK_TIMEOUT_S)
     except OSError as error:
         # NFS cannot lock a folder. A set-up without the lock is better than none.
         if error.errno not in (errno.EBADF, errno.ENOLCK, errno.EOPNOTSUPP):
             raise
-    return True
+        return True

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import secrets
 import socket
 import ssl
 from collections.abc import Callable
@@ -15,6 +13,7 @@ import trio
 
 from node.config.sections import TlsSection
 from node.services import Services
+from storage.durable_files import write_file
 from storage.errors import StartRefused
 
 if TYPE_CHECKING:
@@ -70,7 +69,7 @@ async def serve(
             try:
                 # Whoever gets an answer finds the credential, and so does whoever finds the URL.
                 for file, text in announced.items():
-                    _write_atomically(file, text)
+                    write_file(file, f"{text}\n".encode("ascii"))
                 if not on_first_use:
                     await load()
                 task_status.started(url)
@@ -126,11 +125,3 @@ def load_tls(section: TlsSection, folder: Path) -> tuple[ssl.SSLContext | None, 
     except (OSError, ValueError) as error:  # an SSLError is an OSError
         raise StartRefused(f"network.tls: cannot be used: {error}") from error
     return context, first + end
-
-
-def _write_atomically(path: Path, text: str) -> None:
-    fresh = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
-    descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)
-    with os.fdopen(descriptor, "w", encoding="ascii") as file:
-        file.write(f"{text}\n")
-    fresh.replace(path)

@@ -140,7 +140,10 @@ def _staging(folder: Path) -> Iterator[Path]:
 
 
 def _lock(folder: Path) -> int:
-    """Create and lock a folder, which the lock's previous holder may remove meanwhile."""
+    """Create and lock a folder, which the lock's previous holder may remove meanwhile.
+
+    filelock would leave its own file behind, and a failed download must leave nothing.
+    """
     while True:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         with suppress(FileNotFoundError):

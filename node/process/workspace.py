@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import stat
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,12 +16,12 @@ from mnemesh.client.folders import ownership_fault, workspace_folder
 from mnemesh.versions import VERSION_FILE
 from mnemesh.volumes import remove_group_access
 from node.version import VERSION
-from storage.durable_files import write_file
+from storage.durable_files import try_lock, write_file
 from storage.errors import StartRefused
 from storage.paths import is_folder
 
-_LOCK_TRIES = 5
-_LOCK_PAUSE_S = 0.02
+_LOCK_WAIT_S = 0.1
+"""How long a node waits for the lock, which `running_pid` takes for a moment."""
 
 
 class WorkspaceInUse(StartRefused):
@@ -229,7 +227,7 @@ class Workspace(msgspec.Struct, frozen=True):
         except OSError as error:
             raise StartRefused(f"{self.lock_file} cannot be opened ({error.strerror})") from error
         try:
-            if not _try_lock(descriptor, _LOCK_TRIES):
+            if not try_lock(descriptor, _LOCK_WAIT_S):
                 pid = _read_pid(self.lock_file)
                 raise WorkspaceInUse(
                     f"workspace is in use by pid {pid if pid else 'unknown'}: {self.root}"
@@ -250,9 +248,7 @@ class Workspace(msgspec.Struct, frozen=True):
     def write_pid(self) -> None:
         """Write the pid file, which exists while the node listens; `lock` removes it."""
         write_file(self.version_file, f"{VERSION}\n".encode())
-        fresh = self.pid_file.with_suffix(".new")
-        fresh.write_text(f"{os.getpid()}\n", encoding="ascii")
-        fresh.replace(self.pid_file)
+        write_file(self.pid_file, f"{os.getpid()}\n".encode())
 
     def running_pid(self) -> int | None:
         """The pid of the process that holds the lock, if any; removes an old pid file."""
@@ -267,7 +263,7 @@ class Workspace(msgspec.Struct, frozen=True):
             is_writable = False
             descriptor = os.open(self.lock_file, os.O_RDONLY | os.O_NOFOLLOW)
         try:
-            if _try_lock(descriptor, 1):
+            if try_lock(descriptor):
                 if is_writable:
                     self.pid_file.unlink(missing_ok=True)
                 return None
@@ -294,18 +290,6 @@ def _check_private(folder: Path) -> None:
         raise StartRefused(f"{folder} belongs to another user; chown it to the node's user")
     if found.st_mode & 0o077:
         raise StartRefused(f"{folder} is accessible to others; run chmod 700 on it")
-
-
-def _try_lock(descriptor: int, tries: int) -> bool:
-    """Take the lock without blocking; retries after 20 ms, as `running_pid` holds it briefly."""
-    for attempt in range(tries):
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            return True
-        except BlockingIOError:
-            if attempt + 1 < tries:
-                time.sleep(_LOCK_PAUSE_S)
-    return False
 
 
 def _read_pid(file: Path) -> int | None:

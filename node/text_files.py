@@ -1,8 +1,11 @@
 """Opens and decodes every file that a user may have edited: imports, configuration and lists.
 
 Editors and shells save UTF-8 with or without a byte order mark, or UTF-16 with one, and end lines
-with LF, CRLF or CR. All of these give the same text. Legacy encodings are never guessed, because a
-wrong guess changes text silently. U+2028, U+2029 and U+0085 do not end a line.
+with LF, CRLF or CR. All of these give the same text. U+2028, U+2029 and U+0085 do not end a line.
+
+Legacy encodings are never guessed, because a wrong guess changes text silently. That rules out
+charset-normalizer: in Windows-1252, it reads `café` as Chinese, `€40` as `Ç40` and `señor` as
+`seńor`.
 
 The lenient functions turn undecodable bytes into surrogates, so that one bad line need not fail a
 whole file; `is_damaged` finds them.

@@ -1,4 +1,8 @@
-"""CSV and TSV, separated by commas, semicolons, tabs or bars."""
+"""CSV and TSV, separated by commas, semicolons, tabs or bars.
+
+The `csv` module splits the rows, but its `Sniffer` does not choose the separator. It finds none, or
+a wrong one, in a table below a title, with rows of different lengths or with a stray quote.
+"""
 
 from __future__ import annotations
 

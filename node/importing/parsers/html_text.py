@@ -1,4 +1,9 @@
-"""Converts HTML to an outline in one pass over the tree that an HTML5 parser builds."""
+"""Converts HTML to an outline in one pass over the tree that an HTML5 parser builds.
+
+markdownify is no substitute, because it changes what a page says. It moves the cells beside a
+`rowspan` into other columns, reads a struck-out 8 before a 6 as `86`, and `1<br>200` in a cell as
+`1 200`. It also takes four times the time and memory.
+"""
 
 from __future__ import annotations
 

@@ -284,10 +284,7 @@ async def nodes_to_notify(
     """The reason by node: members of `projects` or of the rows' projects, and peers with copies."""
     concerned = sorted({*projects, *await erasures.projects_of(tx, bounds)})
     found = await erasures.recipient_nodes(tx, concerned, bounds)
-    left_out = {node.node_id}
-    if bounds.user is not None:
-        left_out.update(await user_scopes.without_users(tx, found))
-    return {node_id: source for node_id, source in found.items() if node_id not in left_out}
+    return {node_id: source for node_id, source in found.items() if node_id != node.node_id}
 
 
 async def send_fence(tx: Tx, ctx: ErasureContext, row: ErasureRow, nodes: list[NodeId]) -> None:
@@ -462,7 +459,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
             *((*NOT_OF_USER, _other_owners(row)) if row.kind == ScopeKind.USER else ()),
             *(
                 f"node {one}, which was not asked: it last ran a release without users"
-                for one in row.config.get("without_users", ())
+                for one in row.config.get("without_users", ())  # begun before 0.10
             ),
             *(f"node {one}, {REVOKED_EARLIER}" for one in row.config.get("revoked", ())),
             *((PROJECT_AGENTS,) if row.kind == ScopeKind.PROJECT else ()),

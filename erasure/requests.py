@@ -478,15 +478,13 @@ async def _request_details(tx: Tx, ctx: ErasureContext, request: EraseRequest) -
 
     For a selection: the scope that it was made in, whose privacy officers may read the erasure,
     and the nodes that were not searched or did not find all memories. For a user: that scope
-    too, and the present and former members that are not asked. Otherwise: the approver.
+    too, and the former members, which are not asked. Otherwise: the approver.
     """
     node = ctx.node
     if isinstance(request.scope, UserScope):
-        old = await user_scopes.without_users(tx, await users.members(tx, node, request.scope))
         revoked = await users.revoked_members(tx, ctx, request.scope)
         return {
             "within": node.handle(request.bound or request.scope.owner).hex(),
-            "without_users": [each.hex() for each in old],
             "revoked": sorted(each.hex() for each in revoked),
         }
     if request.scope.kind is not ScopeKind.SELECTION:

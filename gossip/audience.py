@@ -12,7 +12,6 @@ from gossip.cores.traits import Traits
 from gossip.drivers.links.links import Links
 from gossip.members import Members
 from gossip.replica import Replica
-from gossip.wire.hello import KEEPS_COPIES, shares_deltas
 from storage.model import NodeId, ProjectId
 
 
@@ -39,12 +38,12 @@ class Audience:
         return frozenset({*away, *(access.kept if access else ())})
 
     def describers(self, project: ProjectId) -> list[Profile]:
-        """The profiles of the members that are present, and describe copies in their digests."""
+        """The profiles of the present members that have had a link; their digests cover copies."""
         present = self.members.of(project) - self.absent_homes(project)
         found = [
             self.replica.profiles.get(each, project)
             for each in present
-            if KEEPS_COPIES in (self.members.peers[each].features or ())
+            if self.members.peers[each].release is not None
         ]
         return [each for each in found if each and each.model == self.replica.model]
 
@@ -52,30 +51,22 @@ class Audience:
         """What the walk of a tombstone chooses from."""
         own = self.replica.node.node_id
         live = self.live(project)
-        linked = {
-            each.peer_id
-            for each in self.links.live()
-            if project in each.shared_projects and shares_deltas(each.own, each.hello)
-        }
+        linked = {each.peer_id for each in self.links.live() if project in each.shared_projects}
         known = {node: self.replica.profiles.get(node, project) for node in sorted({own, *live})}
         profiles = {
             node: each for node, each in known.items() if each and each.model == self.replica.model
         }
         return Surroundings(own, len(live), sorted(linked), profiles)
 
-    def view(self, project: ProjectId, *, of_user: bool = False) -> View:
-        """What the walk of a memory chooses from, for a memory `of_user` or not."""
+    def view(self, project: ProjectId) -> View:
+        """What the walk of a memory chooses from."""
         now = self.replica.now()
         live = self.live(project)
         barred = self.members.liveness.suspect_too_long(now) | self.replica.scores.barred(
             now.mono_ms
         )
-        barred |= {each.peer_id for each in self.links.live() if each.tombstones_only}
-        barred |= set(
-            self.replica.quarantines.paused(project)
-        )  # their tombstones have not arrived yet
-        if of_user:
-            live = frozenset(filter(self.members.knows_users, live))
+        # The tombstones of these members have not arrived yet.
+        barred |= set(self.replica.quarantines.paused(project))
         return self.replica.profiles.view(project, live, self.replica.model, now.mono_ms, barred)
 
     def walk_energy(self, project: ProjectId, q8: bytes, traits: Traits) -> int:

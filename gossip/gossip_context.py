@@ -24,7 +24,6 @@ from gossip.drivers.deletions.position_exchange import Positions
 from gossip.drivers.deletions.quarantine_driver import QuarantineDriver
 from gossip.drivers.deletions.tombstone_repair import TombstoneRepair
 from gossip.drivers.deletions.tombstone_walks import TombstoneWalks
-from gossip.drivers.earlier_releases.full_lists import FullLists
 from gossip.drivers.interests.profile_exchange import ProfileExchange
 from gossip.drivers.links.hellos import Hellos
 from gossip.drivers.links.links import Links
@@ -92,12 +91,12 @@ class GossipContext:
             model=replica.model,
             roster=Roster(),
             quarantines=replica.quarantines,
-            officer_nodes=lambda: replica.erasure.settings.officer_nodes,
             version=replica.erasure.software.version,
         )
         self.links = Links(
             pinned=PinnedCertificates(node.identity),
             make_hello=self.hellos.make,
+            count_outdated=lambda: replica.hooks.count("old_peer_refused_total"),
             roster=self.hellos.roster,
             projects_of=lambda peer: [each.project_id for each in access.current.shared_with(peer)],
             wall=node.wall,
@@ -145,7 +144,6 @@ class GossipContext:
     def _build_membership(self) -> None:
         network = self.replica, self.links, self.members
         self.cards = CardExchange(*network, self.retry_unverified, self.diff_repair.want_older)
-        self.full_lists = FullLists(self.replica, self.cards, self.diff_lists)
         self.project_keys = ProjectKeyExchange(*network, self.retry_unverified)
         self.roster_exchange = RosterExchange(*network, self.project_keys)
         self.profile_exchange = ProfileExchange(*network, self.diff_repair, self.repair_due)

@@ -20,7 +20,6 @@ from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.links import Links
 from gossip.drivers.links.send_queue import MAX_WAITING, SendQueue
 from gossip.settings import MembershipSettings
-from gossip.wire.hello import KNOWS_USERS, OVERLAY
 from gossip.wire.messages import LinkState, Message
 from storage.identity import records
 from storage.local_node import LocalNode, Notifier
@@ -40,7 +39,7 @@ def mono_ms() -> int:
 class Peer:
     """What this node knows about another member. The record outlives the member's links."""
 
-    features: tuple[str, ...] | None = None  # of its last hello; None without one since the start
+    release: str | None = None  # of its last hello; None without a link since the start
     last_contact: datetime | None = None  # time of the last frame
     clock_ahead_s: int | None = None  # relative to this node; negative: behind
     quarantined: bool = False  # as it last said on the open link
@@ -104,19 +103,6 @@ class Members:
         """The addresses of a member whose last dial did not fail."""
         return [each for each in self.addresses(peer) if each not in self.dial_faults]
 
-    def has_overlay(self, peer: NodeId) -> bool:
-        """Whether a member can do without a link; False for one that has never been online."""
-        if (features := self.peers[peer].features) is not None:
-            return OVERLAY in features
-        return self._links.roster.newest(peer) is not None
-
-    def knows_users(self, peer: NodeId) -> bool:
-        """Whether a member keeps users apart. The link's hello decides when data is sent."""
-        if (channel := self.channel(peer)) is not None:
-            return KNOWS_USERS in channel.hello.features
-        features = self.peers[peer].features
-        return self.is_on_call(peer) and (features is None or KNOWS_USERS in features)
-
     # Links
 
     def channel(self, peer: NodeId) -> PeerChannel | None:
@@ -165,7 +151,7 @@ class Members:
         """Whether a member is linked or expected, or its first dial since the start may succeed."""
         if self.channel(peer) is not None or self.is_expected(peer):
             return True
-        was_linked = self.peers[peer].features is not None
+        was_linked = self.peers[peer].release is not None
         is_dialled = self.overlay.is_standing(peer) and bool(self.working_addresses(peer))
         return is_dialled and not was_linked
 
@@ -209,7 +195,6 @@ class Members:
         known.has_records = (
             self.overlay.is_standing(channel.peer_id)
             or channel.hello.quarantined  # it needs all cards to verify the tombstones it pulls
-            or not speaks_overlay(channel)
             or not channel.shared_projects <= self.overlay.sparse
         )
         known.failed_routes.clear()
@@ -240,8 +225,3 @@ class Members:
         known.is_unreachable = True
         self.dial_ended.notify()
         return True
-
-
-def speaks_overlay(channel: PeerChannel) -> bool:
-    """Whether both ends of a link have the feature `overlay`."""
-    return OVERLAY in channel.hello.features and OVERLAY in channel.own.features

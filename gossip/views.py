@@ -11,7 +11,6 @@ import msgspec
 
 from gossip.cores.affinity import nearest_cosine
 from gossip.gossip_context import GossipContext
-from gossip.wire.hello import version_of
 from storage.model import NodeId, ProjectId
 from storage.rows.mesh import outbox, scarce_memories
 
@@ -72,11 +71,10 @@ def members(mesh: GossipContext) -> list[MemberView]:
 
 
 def member_version(mesh: GossipContext, peer: NodeId) -> str | None:
-    """A member's version of mnemesh; None if it has had no link since this node started."""
-    if peer in mesh.links.outdated:
-        return "0.1"
-    features = mesh.members.peers[peer].features
-    return None if features is None else version_of(features)
+    """A member's version of mnemesh; None if it has named none since this node started."""
+    if other := mesh.links.outdated.get(peer):
+        return other.release
+    return mesh.members.peers[peer].release
 
 
 def profile_similarity(mesh: GossipContext, peer: NodeId) -> dict[str, float]:

@@ -11,8 +11,6 @@ from pathlib import Path
 from mnemesh.versions import VERSION as VERSION
 
 ROOT = Path(__file__).resolve().parents[1]
-MOVES_SESSIONS = "0.7"
-"""The first release that adopts an agent with its sessions and the marks of its removals."""
 
 
 @cache

@@ -17,13 +17,13 @@ TAU_TOLERANCE_PPM = 20_000
 """A measured threshold varies by chance; only a larger fall is worth starting over."""
 
 
-def interests_hash(profile: Profile, *, with_users: bool) -> bytes:
+def interests_hash(profile: Profile) -> bytes:
     """A hash of all that decides which diffs a peer lists for a profile, except the threshold."""
-    digest = hashlib.blake2b(f"{with_users} {profile.model}".encode(), digest_size=16)
+    digest = hashlib.blake2b(profile.model.encode(), digest_size=16)
     if profile.takes_everything:
         digest.update(b"everything")
         return digest.digest()
-    digest.update(repr((profile.is_full, profile.subscriptions)).encode())
+    digest.update(repr(profile.subscriptions).encode())
     for entry in profile.entries:
         digest.update(entry.q + entry.bias_ppm.to_bytes(4, "big", signed=True))
     if profile.keeps_all:

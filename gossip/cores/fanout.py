@@ -105,9 +105,6 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
         rest = self.header.energy_milli - paid
         if carriers:
             self._delegate(carriers, others, unknown, rest, explore_milli)
-        elif others:  # older nodes choose their recipients themselves
-            for pick, share in zip(picks, split(rest, [1] * len(picks)), strict=True):
-                pick.energy_milli = share
         return Fanout(tuple(picks), paid)
 
     def _stop(self) -> StopReason | None:
@@ -125,15 +122,13 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
             return StopReason.ENERGY
         if self._room() <= 0:
             return StopReason.FANOUT_CAP
-        if not isinstance(header, Branch) and not self.is_interested and facts.view.complete:
-            return StopReason.NO_CANDIDATE
         return None
 
     def _sort_out(self) -> tuple[list[Pick], list[NodeId]]:
         """The interested members of this branch, best carrier first, and those of unknown profile.
 
-        Without a readable branch (at the origin, from an older node, or while access lists differ)
-        this node is responsible for all members that are not known to have the diff.
+        Without a readable branch (at the origin, or while access lists differ) this node is
+        responsible for all members that are not known to have the diff.
         """
         header = self.header
         order = self.facts.order
@@ -158,7 +153,7 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
                     wanted.append(Pick(peer, max(0, profile.affinity(q))))
             elif peer in assigned:
                 wanted.append(Pick(peer))
-            elif peer not in self.facts.leaves:  # older nodes penalise unwanted copies
+            elif peer not in self.facts.leaves:  # an explorer must pass the copy on
                 unknown.append(peer)
         wanted.sort(key=lambda pick: (pick.peer in self.facts.leaves, -pick.affinity_ppm))
         return wanted, unknown

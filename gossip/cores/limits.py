@@ -13,8 +13,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from enum import StrEnum
 
-import msgspec
-
 from gossip.cores.energy import UNIT
 from gossip.settings import LimitSettings
 from storage.model import AgentId, NodeId
@@ -76,18 +74,10 @@ class Traffic(StrEnum):
     """The kinds of frame that have separate rate limits."""
 
     WALK = "walk"
-    WALK_BATCH = "walk_batch"
     TOMBSTONE = "tombstone"
     REPAIR = "repair"  # anti-entropy
     REQUEST = "request"  # pings, requests for data, signed keys, access lists, topic vectors
     OTHER = "other"  # acks and answers
-
-
-class Admission(msgspec.Struct, frozen=True):
-    """The decision about one frame."""
-
-    accepted: bool  # False: drop the frame
-    pause_ms: int = 0  # pause in reading from the peer, at most 10 s
 
 
 class TokenBucket:
@@ -152,25 +142,19 @@ class PeerLimits:
         for bucket, rates in zip(buckets, _peer_rates(settings), strict=True):
             bucket.set_rates(*rates)
 
-    def admit(self, traffic: Traffic, size: int, records: int, mono_ms: int) -> Admission:
-        """Decide about a frame of `size` bytes that counts as `records` of its kind of traffic.
+    def charge(self, traffic: Traffic, size: int, records: int, mono_ms: int) -> int:
+        """Count a frame of `size` bytes with `records` of its kind of traffic.
 
-        Single walk copies beyond the burst are dropped. All other frames are accepted and followed
-        by a pause in reading, of at most 10 s.
+        Returns the milliseconds for which to pause reading from the peer, at most 10 s.
         """
         pause = max(self._bytes.charge(size, mono_ms), self._frames.charge(1, mono_ms))
-        accepted = True
         if traffic is Traffic.WALK:
-            accepted = self._diffs.take(records, mono_ms)
-            if not accepted:
-                pause = max(pause, MILLI // self._diffs.rate)
-        elif traffic is Traffic.WALK_BATCH:
             pause = max(pause, self._diffs.charge(records, mono_ms))
         elif traffic is Traffic.TOMBSTONE:
             pause = max(pause, self._tombstones.charge(records, mono_ms))
         elif traffic is Traffic.REQUEST:
             pause = max(pause, self._requests.charge(records, mono_ms))
-        return Admission(accepted, min(pause, MAX_PAUSE_MS))
+        return min(pause, MAX_PAUSE_MS)
 
     def charge_wasted(self, copies: int, mono_ms: int) -> int:
         """Count walk copies that were not stored; returns the pause before the next ones in ms."""

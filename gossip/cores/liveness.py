@@ -8,8 +8,6 @@ Unlike memberlist, it does not trust members. Incarnations are signed, so nobody
 or keep a stopped node alive. Death is not gossiped: hearsay only starts the timer, and a member is
 dead when this node's own link or dial has failed too. Only a link brings it back.
 
-Members of earlier versions have no presence, and are judged by their links alone.
-
 A death needs this node's own evidence because it changes whom a quarantine waits for. That costs
 each member one failed dial per death.
 """
@@ -50,7 +48,6 @@ class LinkUp(msgspec.Struct, frozen=True):
     """A link to the peer passed its handshake."""
 
     peer: NodeId
-    polled: bool = False  # only its pongs tell its state, so it is pinged every period
 
 
 class LinkDown(msgspec.Struct, frozen=True):
@@ -117,7 +114,6 @@ LivenessEffect: TypeAlias = SendPing | Probe | DropLink | StateChanged
 @dataclass(slots=True)
 class _Link:
     heard_ms: int  # of the last frame
-    polled: bool
     pinged_ms: int | None = None  # of the last ping
     awaited_ms: int | None = None  # of the first ping since the last frame
 
@@ -225,7 +221,7 @@ class Liveness:
             return []
         match event:
             case LinkUp():
-                self._links[peer] = _Link(mono, event.polled)
+                self._links[peer] = _Link(mono)
             case FrameReceived():
                 if (link := self._links.get(peer)) is not None:
                     link.heard_ms = mono
@@ -255,7 +251,7 @@ class Liveness:
                 due.append(peer)
             elif mono - link.pinged_ms < self._ping_ms:
                 continue
-            elif link.polled or link.awaited_ms is not None or mono - link.heard_ms > KEEPALIVE_MS:
+            elif link.awaited_ms is not None or mono - link.heard_ms > KEEPALIVE_MS:
                 due.append(peer)
             elif mono - link.heard_ms >= self._ping_ms:
                 waiting.append((link.heard_ms, peer))

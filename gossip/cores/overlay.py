@@ -9,7 +9,6 @@ standing links to:
 - the `links / 4` members with the most similar profiles, and as many that chose this node.
 - two relays through which others can reach it. These are ring neighbours unless those cannot be
   dialled, or have private addresses while other members have public ones.
-- members of earlier versions, which expect a link.
 
 Other links open on demand, and close when neither end has used them for a minute. Repair needs a
 link, and a memory may be held by its home alone, so a node also visits every member now and then.

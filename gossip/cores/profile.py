@@ -30,9 +30,9 @@ SHIFTED_PPM = 20_000
 MIN_PERIOD_MS = 60_000
 """Minimum interval before a profile is republished because an interest vector changed."""
 REFRESH_MS = 600_000
-"""The time after which a small change is sent, and an unchanged profile to earlier versions."""
+"""The time after which a small change is sent."""
 CURRENT_MS = 2 * REFRESH_MS + MIN_PERIOD_MS
-"""How long a profile is used if its node is dead, or must refresh it."""
+"""How long a profile is used if its node is dead."""
 RESUME_SHARE = 0.9
 ORDINARY = Traits()
 
@@ -43,7 +43,7 @@ class ProfileEntry(msgspec.Struct, frozen=True):
     memory_id: MemoryId  # of the agent's description, or the agent's id for a learnt interest
     q: bytes  # one int8 byte per component
     bias_ppm: int  # at most 0
-    agent_id: AgentId | None = None  # unknown before 0.7
+    agent_id: AgentId | None = None
 
 
 class AgentInterest(msgspec.Struct, frozen=True):
@@ -79,11 +79,8 @@ class Profile:
     project: ProjectId  # only its members get the profile
     signature: bytes = field(default=b"", repr=False, compare=False)  # to pass it on, if known
     keep_all_dim: int = 0  # components of its model's vectors if the node keeps everything, else 0
-    is_full: bool = False  # False for the form before 0.7, which asks only by subject
     keeps_users: bool = False  # the node treats the shared memories of end users like others
     subscriptions: tuple[Subscription, ...] = ()
-    simple: Profile | None = field(default=None, repr=False, compare=False)
-    """For this node's own profile, the form that earlier releases were given."""
     interests: Directions = field(init=False, repr=False, compare=False)
     _subjects: tuple[Directions, ...] = field(init=False, repr=False, compare=False)
 
@@ -118,7 +115,7 @@ class Profile:
 
     def takes_any(self, traits: Traits) -> bool:
         """Whether the node stores a memory whatever its subject."""
-        return self.keeps(traits) or (self.is_full and traits.is_binding)
+        return self.keeps(traits) or traits.is_binding
 
     def subscription_for(self, q: Quantised, traits: Traits) -> Subscription | None:
         """The first subscription that asks for a memory."""
@@ -136,10 +133,6 @@ class Profile:
             or wants(self.interests, q, self.tau_ppm)
             or self.subscription_for(q, traits) is not None
         )
-
-    def accepts(self, q: Quantised, traits: Traits) -> bool:
-        """Whether this node stores a copy: it has asked for it in either form of its profile."""
-        return self.wants(q, traits) or (self.simple is not None and self.simple.wants(q, traits))
 
 
 def directions_of(interests: Sequence[Interest]) -> Directions:

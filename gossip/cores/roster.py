@@ -128,7 +128,7 @@ class Roster:
     def key_holders(self, project: ProjectAccess) -> list[NodeId]:
         """The members that proved to hold the newest project key.
 
-        If none did and the first member has no record, that is a founder of an earlier version.
+        Until the record of the founder arrives, the founder is taken to hold the first key.
         """
         proven = [
             node
@@ -139,10 +139,6 @@ class Roster:
         ]
         first = [node for node in [*project.nodes][:1] if self.newest(node) is None]
         return proven or ([] if project.chain.wires else first)
-
-    def without_record(self, project: ProjectAccess) -> list[NodeId]:
-        """Members that run an earlier version, or have never been online."""
-        return [node for node in project.nodes if self.newest(node) is None]
 
     def chain_of(self, node: NodeId) -> KeyChain | None:
         """The rotations of a node's key; None if none is known."""

@@ -34,10 +34,10 @@ class Twins:
     """The recent runs of each peer, and the peers that have seen a twin of this node."""
 
     def __init__(self) -> None:
-        self._runs: defaultdict[NodeId, dict[str, Run]] = defaultdict(dict)
+        self._runs: defaultdict[NodeId, dict[bytes, Run]] = defaultdict(dict)
         self._told_s: dict[NodeId, float] = {}
 
-    def heard(self, peer: NodeId, run_id: str, address: str, at_s: float) -> None:
+    def heard(self, peer: NodeId, run_id: bytes, address: str, at_s: float) -> None:
         """Note a frame of a run."""
         runs = self._runs[peer]
         known = runs.pop(run_id, Run(at_s, at_s, address))

@@ -146,7 +146,7 @@ class Walk:
         header = structs.replace(
             event.hop, energy_milli=energy, hop=max(1, event.hop.hop), age_ms=_age_ms(event, now)
         )
-        wanted = facts.own is not None and facts.own.accepts(diff.q, diff.traits)
+        wanted = facts.own is not None and facts.own.wants(diff.q, diff.traits)
         if facts.seen is not None:
             storage = CopyStorage.NOTHING
             status = AckStatus.DUP
@@ -163,7 +163,7 @@ class Walk:
             storage,
             event.peer,
             is_interested=wanted,
-            bulk=isinstance(header, Branch) and header.bulk,
+            bulk=event.hop.bulk,
         )
         self._remember_ack(event, status)
         effects = [*notes, persist, SendAck(event.peer, event.diff_id, status), _copies_in(status)]
@@ -411,14 +411,12 @@ def _score_sender(event: RecvCopy, wanted: bool) -> list[OutEvent]:
     """The change to the score of the peer that sent the first copy.
 
     An unwanted copy is penalised only when the sender had no reason to try an uninterested peer:
-    the interests of all members are known, and the copy brings no branch to serve. Earlier releases
-    also send the memories of end users to a node that keeps everything.
+    the interests of all members are known, and the copy brings no branch to serve.
     """
     if wanted:
         return [ScorePeer(event.peer, PeerEvent.USEFUL)]
-    has_branch = isinstance(event.hop, Branch) and not is_leaf(event.hop)
     own = event.facts.own
-    if own is not None and not own.keeps_all and event.facts.view.complete and not has_branch:
+    if own is not None and not own.keeps_all and event.facts.view.complete and is_leaf(event.hop):
         return [ScorePeer(event.peer, PeerEvent.IRRELEVANT)]
     return []
 

@@ -18,7 +18,7 @@ from gossip.cores.limits import PeerEvent
 from gossip.cores.member_order import MemberOrder
 from gossip.cores.profile import ORDINARY, Profile, View
 from gossip.cores.traits import Traits
-from gossip.wire.messages import AckStatus, Branch, Hop
+from gossip.wire.messages import AckStatus, Branch
 from storage.model import Hlc, MemoryId, NodeId
 
 
@@ -146,7 +146,7 @@ class WalkContext(msgspec.Struct, frozen=True):
     members: int  # live members of the project, this node included
     stamp: Hlc  # now, as a hybrid logical clock timestamp
     order: MemberOrder  # all members of the project, which include the view's
-    leaves: frozenset[NodeId] = frozenset()  # peers that cannot serve a branch
+    leaves: frozenset[NodeId] = frozenset()  # peers in quarantine, which cannot serve a branch
     may_send: bool = True  # False in quarantine
     refusal: Refusal | None = None  # verdict of the checks that need rows, keys or rates
 
@@ -166,7 +166,7 @@ class RecvCopy:
 
     peer: NodeId
     diff_id: bytes
-    hop: Hop  # as received, not yet clamped
+    hop: Branch  # as received, not yet clamped
     diff: WalkDiff | None  # None when the copy could not be decoded or verified
     facts: WalkContext
     read_ms: int | None = None  # monotonic time of its arrival, None when it did not wait

@@ -16,13 +16,12 @@ from typing import TypeAlias
 
 import trio
 
-from gossip.cores.limits import Admission, PeerGrade, TokenBucket
+from gossip.cores.limits import PeerGrade, TokenBucket
 from gossip.cores.liveness import FrameReceived, LinkDown, LinkUp
 from gossip.drivers.copies.content_fetch import FETCH_S, ContentFetcher, serve_content
 from gossip.drivers.copies.copy_exchange import CopyExchange
 from gossip.drivers.copies.copy_sender import CopySender
 from gossip.drivers.copies.diff_lists import RETRY_MS
-from gossip.drivers.earlier_releases.single_copies import SingleCopySender
 from gossip.drivers.links.busy_database import retry_if_busy
 from gossip.drivers.links.channel import LinkError, PeerChannel, error_codes
 from gossip.drivers.links.pending_replies import FetchTracker, PendingReplies
@@ -32,12 +31,9 @@ from gossip.drivers.members import project_keys
 from gossip.drivers.members.access_exchange import AccessExchange
 from gossip.drivers.repair_session import RepairSession
 from gossip.gossip_context import GossipContext
-from gossip.members import speaks_overlay
 from gossip.questions.question_exchange import QuestionExchange
 from gossip.wire.codec import WireError
-from gossip.wire.hello import shares_roster, takes_batches
 from gossip.wire.messages import (
-    Ack,
     Acks,
     Acl,
     AclPage,
@@ -121,8 +117,6 @@ class PeerSession:
         mono = self.mesh.replica.mono_ms()
         self.queue = SendQueue(self.channel, mesh.replica.hooks.count)
         self.content = ContentFetcher(self.channel)
-        is_batched = takes_batches(self.channel.own, self.channel.hello)
-        sender = CopySender if is_batched else SingleCopySender
         self.copies = CopyExchange(
             mesh.replica,
             mesh.walks,
@@ -131,7 +125,7 @@ class PeerSession:
             self.queue,
             self.content,
             self.fetching,
-            sender(mesh.walks, self.channel, self.queue),
+            CopySender(mesh.walks, self.channel, self.queue),
         )
         self.access = AccessExchange(mesh.replica, mesh.membership, self.channel)
         self.questions = QuestionExchange(
@@ -162,14 +156,12 @@ class PeerSession:
             return
         await mesh.membership.close_outdated(self.channel)
         await mesh.membership.record_hello(self.channel)
-        if self.channel.tombstones_only:
-            mesh.replica.hooks.count("old_peer_refused_total")
         if not self.channel.closed:
             await retry_if_busy(self.repairs.open)
         if self.channel.closed:  # replaced by another link, whose send queue must stay
             return
         mesh.members.link_up(self.channel, self.queue)
-        mesh.detector.update(LinkUp(peer, polled=not speaks_overlay(self.channel)))
+        mesh.detector.update(LinkUp(peer))
         data = {"peer": peer, "address": self.channel.address}
         log.info("linked to a peer", extra={"data": data})
         try:
@@ -232,8 +224,8 @@ class PeerSession:
             await channel.send(cards)
             self.copies.sender.cards_sent(cards)
         for project in sorted(channel.shared_projects):
-            own = mesh.profile_exchange.message_for(channel, project)
-            if own is not None and not channel.tombstones_only:  # else it gets no content
+            own = mesh.profile_exchange.own_message(project)
+            if own is not None:
                 await channel.send(own)
 
     async def _fetch(self, ids: Sequence[bytes]) -> int:
@@ -270,19 +262,16 @@ class PeerSession:
             self._answer(page)
             return
         project = mesh.replica.access.current.projects[page.project]
-        has_roster = shares_roster(self.channel.own, self.channel.hello)
-        if has_roster:  # the list is not accepted without the endorsement of a rotated key
-            self._answer(project_keys.history_message(mesh.replica, project))
+        # The list is not accepted without the endorsement of a rotated key.
+        self._answer(project_keys.history_message(mesh.replica, project))
         self._answer(page)
-        # The peer could not verify the agents' cards of members that are new in the list, and those
-        # members may be away or removed by now.
+        # The peer could not verify the cards, records, presences and profiles of members that are
+        # new in the list, and those members may be away or removed by now.
         for cards in mesh.cards.agent_messages([page.project]):
             self.queue.post(cards)
-        if has_roster:  # nor could it verify their records
-            for message in mesh.roster_exchange.record_messages(project):
-                self.queue.post(message)
-        if speaks_overlay(self.channel):  # or their presences and profiles
-            mesh.presences.send_gossip(self.channel)
+        for message in mesh.roster_exchange.record_messages(project):
+            self.queue.post(message)
+        mesh.presences.send_gossip(self.channel)
 
     # Reading
 
@@ -295,22 +284,25 @@ class PeerSession:
             mesh.detector.update(FrameReceived(channel.peer_id))
             if is_use(message):
                 mesh.members.want_link(channel.peer_id)
-            admission = self._admit(message)
-            await retry_if_busy(self._handle, message, admission, nursery)
+            pause_ms = self._charge(message)
+            await retry_if_busy(self._handle, message, nursery)
             if mesh.replica.grade(channel.peer_id) is PeerGrade.DISCONNECT:
                 await channel.aclose("low_score")
                 return
-            if admission.pause_ms:
-                await trio.sleep(admission.pause_ms / 1000)
+            if pause_ms:
+                await trio.sleep(pause_ms / 1000)
 
-    def _admit(self, message: Message) -> Admission:
+    def _charge(self, message: Message) -> int:
+        """Count a message against the peer's rates; returns the pause after it in ms."""
         if isinstance(message, ProfileMsg):
             self.profiles.set_rates(*self._profile_rate())
         traffic, size, n = cost_of(message)
         mono = self.mesh.replica.mono_ms()
-        return self.mesh.replica.scores.of(self.channel.peer_id, mono).admit(traffic, size, n, mono)
+        return self.mesh.replica.scores.of(self.channel.peer_id, mono).charge(
+            traffic, size, n, mono
+        )
 
-    async def _handle(self, message: Message, admission: Admission, nursery: trio.Nursery) -> None:
+    async def _handle(self, message: Message, nursery: trio.Nursery) -> None:
         mesh = self.mesh
         channel = self.channel
         match message:
@@ -318,8 +310,8 @@ class PeerSession:
                 mesh.relays.take(channel, message)
             case Ping() | Pong() | LinkState() | Presences():
                 mesh.presences.take(channel, message)
-            case Copy() | Copies() | Keep() | Ack() | Acks():
-                await self.copies.take(message, admission.accepted, nursery)
+            case Copy() | Copies() | Keep() | Acks():
+                await self.copies.take(message)
             case FetchDone():
                 await self.fetched.put(message)
             case WantContent():

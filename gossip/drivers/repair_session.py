@@ -18,11 +18,9 @@ from gossip.drivers.deletions import outbox_sync
 from gossip.drivers.deletions.outbox_sender import OutboxSender
 from gossip.drivers.deletions.position_exchange import PositionExchange
 from gossip.drivers.deletions.tombstone_repair import TombstonePuller
-from gossip.drivers.earlier_releases import whole_pulls
 from gossip.drivers.links.busy_database import retry_if_busy
 from gossip.drivers.links.channel import PeerChannel
 from gossip.gossip_context import GossipContext
-from gossip.wire.hello import compares, shares_deltas
 from gossip.wire.messages import (
     Busy,
     Compare,
@@ -33,10 +31,8 @@ from gossip.wire.messages import (
     Holdings,
     Message,
     Offers,
-    Page,
     PageSince,
     Position,
-    Pull,
     PullSince,
     TombFetch,
     TombIds,
@@ -46,7 +42,6 @@ from gossip.wire.messages import (
     TombRecords,
     Tombs,
     TombsAck,
-    TombSynced,
     TombWalk,
     Topic,
 )
@@ -80,11 +75,8 @@ class RepairSession:
         self._channel = channel
         self._post = post
         self._enqueue = enqueue
-        self._shares_deltas = shares_deltas(channel.own, channel.hello)
-        tombstones = TombstonePuller if self._shares_deltas else whole_pulls.WholeTombstonePuller
-        diffs = DiffPuller if self._shares_deltas else whole_pulls.WholeDiffPuller
-        self._tombstones = tombstones(mesh.tombstone_repair, channel, self._apply)
-        self._diffs = diffs(mesh.diff_repair, channel, fetch)
+        self._tombstones = TombstonePuller(mesh.tombstone_repair, channel, self._apply)
+        self._diffs = DiffPuller(mesh.diff_repair, channel, fetch)
         self._comparisons = ComparisonServer(mesh.replica, mesh.cards, channel)
         self._positions = PositionExchange(mesh.replica, mesh.positions, channel)
         revise = partial(repair.send_revisions, mesh.replica, channel)
@@ -134,7 +126,6 @@ class RepairSession:
     async def _pull(self, project: ProjectId) -> int | None:
         """Pull tombstones, then diffs; returns the milliseconds until an early retry."""
         mesh = self._mesh
-        channel = self._channel
         peer = self._channel.peer_id
         await self._positions.tell(project)
         if mesh.positions.is_refused(peer, project):
@@ -160,7 +151,7 @@ class RepairSession:
         mesh.replica.hooks.count("repair_sessions_total", pulled.verdict)
         if pulled.retry_ms is None:
             return self._early_retry_ms(pulled)
-        renewed = mesh.profile_exchange.message_for(channel, project)
+        renewed = mesh.profile_exchange.own_message(project)
         if renewed is not None and self._renewals.take(MINUTE, mesh.replica.mono_ms()):
             self._post(renewed)
         return pulled.retry_ms
@@ -182,9 +173,9 @@ class RepairSession:
         mesh = self._mesh
         channel = self._channel
         match message:
-            case Tombs() if not (message.upto_seq and self._tombstones.lists.expected):
+            case Tombs():
                 await self._take_pushed(message)
-            case Tombs() | TombSynced() | TombIds():
+            case TombIds():
                 await self._tombstones.lists.put(message)
             case TombRecords():
                 await self._tombstones.records.put(message)
@@ -210,9 +201,9 @@ class RepairSession:
             case TombFetch():
                 offered = self._outbox.offered
                 self._enqueue(partial(mesh.tombstone_repair.serve_fetch, channel, message, offered))
-            case Pull() | PullSince():
+            case PullSince():
                 self._take_pull(message)
-            case Page() | PageSince() | Busy() if self._diffs.pages.expected:
+            case PageSince() | Busy() if self._diffs.pages.expected:
                 await self._diffs.pages.put(message)
             case Compared() | Offers() | Busy():
                 await self._diffs.comparer.answers.put(message)
@@ -235,7 +226,6 @@ class RepairSession:
         applied = [wire for wire in message.records if wire not in refused]
         self._post(
             TombsAck(
-                message.upto_seq,
                 tuple(records.record_id(b"", wire) for wire in applied),
                 tuple((records.record_id(b"", wire), why) for wire, why in refused.items()),
                 self._channel.peer_nonce,
@@ -249,32 +239,22 @@ class RepairSession:
         is_refused = mesh.positions.is_refused(channel.peer_id, request.project)
         if is_refused or request.project not in channel.shared_projects:
             return
-        if self._shares_deltas:
-            await mesh.tombstone_repair.serve(channel, request)
-        else:
-            await whole_pulls.serve_tombstones(mesh.tombstone_repair, channel, request)
+        await mesh.tombstone_repair.serve(channel, request)
 
-    def _take_pull(self, request: Pull | PullSince) -> None:
+    def _take_pull(self, request: PullSince) -> None:
         """Queue a pull; those that start at the beginning are rate limited."""
         self._pulls.set_rates(*self._pull_rate())
-        after = request.after if isinstance(request, Pull) else request.after_seq
-        if after or self._pulls.take(MINUTE, self._mesh.replica.mono_ms()):
+        if request.after_seq or self._pulls.take(MINUTE, self._mesh.replica.mono_ms()):
             self._enqueue(partial(self._serve_page, request))
         else:
             self._post(Busy(RETRY_MS))
 
-    async def _serve_page(self, request: Pull | PullSince) -> None:
+    async def _serve_page(self, request: PullSince) -> None:
         mesh = self._mesh
         channel = self._channel
-        page: Page | PageSince | Busy
-        if isinstance(request, PullSince) and compares(channel.own, channel.hello):
-            page = await mesh.diff_lists.serve(channel, request)
-        else:
-            page = await mesh.full_lists.serve(channel, request)
-        if isinstance(page, Page | PageSince) and page.last:
-            is_repeated = isinstance(page, Page)  # such pages also list what the peer has
-            if is_repeated or not (page.ids or (isinstance(page, PageSince) and page.withheld)):
-                mesh.walks.repaired(channel.peer_id, request.project)
+        page = await mesh.diff_lists.serve(channel, request)
+        if isinstance(page, PageSince) and page.last and not (page.ids or page.withheld):
+            mesh.walks.repaired(channel.peer_id, request.project)
         await channel.send(page)
 
     def _pull_rate(self) -> tuple[int, int]:

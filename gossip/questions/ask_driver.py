@@ -40,8 +40,7 @@ from gossip.questions.remote_hits import MeshQuestion, decode_hits, run_inline_o
 from gossip.replica import Replica
 from gossip.settings import PPM
 from gossip.wire.codec import encode
-from gossip.wire.hello import ANSWERS_QUESTIONS, READS_QUESTIONS
-from gossip.wire.messages import Ask, AskInWords, TellStatus
+from gossip.wire.messages import Ask, TellStatus
 from storage.local_node import Notifier
 from storage.model import NodeId, ProjectId, to_ms
 
@@ -163,7 +162,7 @@ class Asker:
         return not (own and own.keeps_all) and any(each and each.keeps_all for each in others)
 
     def members_to_ask(self, project: ProjectId) -> list[NodeId]:
-        """The live members that accept questions and may exchange content of the project."""
+        """The linked members that may exchange content of the project."""
         barred = self.members.liveness.suspect_too_long(self.replica.now())
         barred |= set(self.replica.quarantines.paused(project))
         found = []
@@ -172,9 +171,7 @@ class Asker:
             if (
                 channel is not None
                 and project in channel.shared_projects
-                and not channel.tombstones_only
                 and not self.members.peers[member].quarantined
-                and ANSWERS_QUESTIONS in channel.hello.features
             ):
                 found.append(member)
         return found
@@ -192,7 +189,7 @@ class Asker:
             new = {
                 each
                 for each in live
-                if self.members.peers[each].features is None
+                if self.members.peers[each].release is None
                 and self.members.overlay.is_standing(each)
             }
             has_all = self.replica.quarantines.may_take_content(
@@ -265,13 +262,9 @@ class Asker:
         )
         if question.user is None:
             return choice
-        # Digests describe no memory of a user, so any member that knows users may have some.
+        # Digests describe no memory of a user, so any member may have some.
         listed = {each.member for each in choice.order}
-        more = [
-            MemberBound(each, 0.0)
-            for each in members
-            if each not in listed and self.members.knows_users(each)
-        ]
+        more = [MemberBound(each, 0.0) for each in members if each not in listed]
         order = (*choice.order, *more)
         return structs.replace(choice, order=order, wanted=min(len(order), replica.ask.members))
 
@@ -293,6 +286,9 @@ class Asker:
             else (*question.filters, question.user),
             limit=question.limit,
             budget_ms=max(1, round(left_s * 1_000)),
+            text=question.text,
+            now_ms=min(max(to_ms(question.now), 0), 2**47 - 1),
+            utc_offset_s=int((question.now.utcoffset() or timedelta()).total_seconds()),
         )
         encode(message)  # raises Unsendable here, not in the task of a link
         with trio.CancelScope() as scope:
@@ -305,19 +301,6 @@ class Asker:
                 del self.calls.questions[number]
                 running.ended.set()
         return None
-
-    def _for_member(self, member: NodeId, question: MeshQuestion, ask: Ask) -> Ask:
-        """The message with the question's text and its user, if the member can read them."""
-        if question.user is not None and not self.members.knows_users(member):
-            ask = structs.replace(ask, filters=question.filters)
-        channel = self.members.channel(member)
-        if not question.text or channel is None or READS_QUESTIONS not in channel.hello.features:
-            return ask
-        offset_s = int((question.now.utcoffset() or timedelta()).total_seconds())
-        now_ms = min(max(to_ms(question.now), 0), 2**47 - 1)
-        return AskInWords(
-            **structs.asdict(ask), text=question.text, now_ms=now_ms, utc_offset_s=offset_s
-        )
 
     def _is_still_there(self, member: NodeId) -> bool:
         """Whether a member's link may have ended because it was idle, or another has replaced it.
@@ -340,7 +323,7 @@ class Asker:
 
         def send(member: NodeId) -> None:
             running.awaited.add(member)
-            if not self.members.post(member, self._for_member(member, question, message)):
+            if not self.members.post(member, message):
                 events.append(Failed(member, "unreachable"))
 
         while True:

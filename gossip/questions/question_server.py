@@ -21,7 +21,7 @@ from gossip.questions.remote_hits import run_inline_or_in_thread
 from gossip.replica import Replica
 from gossip.wire.codec import ITEM_BYTES, PAGE_BYTES
 from gossip.wire.field_limits import MAX_CHUNK
-from gossip.wire.messages import Ask, AskInWords, Tell, TellInContext, TellStatus, WireHit
+from gossip.wire.messages import Ask, Tell, TellStatus, WireHit
 from storage.errors import InvalidInput, MnemeshError
 from storage.identity import records
 from storage.model import ProjectId
@@ -55,12 +55,7 @@ class QuestionServer:
         """
         peer = channel.peer_id
         quarantines = self.replica.quarantines
-        # `tombstones_only`: the peer runs an outdated version, and is sent nothing but deletions.
-        if (
-            not self.replica.ask.serve
-            or channel.tombstones_only
-            or project not in channel.shared_projects
-        ):
+        if not self.replica.ask.serve or project not in channel.shared_projects:
             return TellStatus.REFUSED
         if self.members.peers[peer].quarantined or not quarantines.may_send_to(project, peer):
             return TellStatus.QUARANTINED
@@ -86,22 +81,24 @@ async def _search(replica: Replica, asked: Ask) -> Tell:
     rows = await replica.db.read_committed(
         shared_rows.for_reply, found, asked.project, replica.model, now
     )
-    hits = await run_inline_or_in_thread(len(rows), _wire_hits, replica, asked.project, rows)
+    contexts = [pack_context(found[row.memory.id]) for row in rows]
+    hits = await run_inline_or_in_thread(
+        len(rows), _wire_hits, replica, asked.project, rows, contexts
+    )
     kept = _fitting(hits)
-    fields = asked.question, TellStatus.OK, tuple(hits[at] for at in kept), len(hits) - len(kept)
-    if not isinstance(asked, AskInWords):
-        return Tell(*fields)
-    return TellInContext(*fields, tuple(pack_context(found[rows[at].memory.id]) for at in kept))
+    return Tell(asked.question, TellStatus.OK, kept, omitted=len(hits) - len(kept))
 
 
-def _wire_hits(replica: Replica, project: ProjectId, rows: Sequence[SharedMemory]) -> list[WireHit]:
+def _wire_hits(
+    replica: Replica, project: ProjectId, rows: Sequence[SharedMemory], contexts: Sequence[bytes]
+) -> list[WireHit]:
     """The memories as signed diffs; those of local agents are signed again.
 
     A replica has a signature only while its diff is retained. The text is added when the diff has
     only its hash.
     """
     hits = []
-    for memory, vector, body, sig in rows:
+    for (memory, vector, body, sig), context in zip(rows, contexts, strict=True):
         if body is None or sig is None:
             body = encode_diff(
                 memory,
@@ -118,17 +115,17 @@ def _wire_hits(replica: Replica, project: ProjectId, rows: Sequence[SharedMemory
             key = replica.node.keys.agent(memory.agent_id)
             sig = b"" if key is None else records.sign(key, records.DOMAIN_DIFF, body)
         text = memory.content.encode()
-        hits.append(WireHit(body, sig, b"" if text in body else text))
+        hits.append(WireHit(body, sig, b"" if text in body else text, context))
     return hits
 
 
-def _fitting(hits: Sequence[WireHit]) -> list[int]:
-    """The indexes of the hits that fit a frame."""
+def _fitting(hits: Sequence[WireHit]) -> tuple[WireHit, ...]:
+    """The hits that fit a frame."""
     room = PAGE_BYTES
     kept = []
-    for at, hit in enumerate(hits):
-        size = len(hit.body) + len(hit.sig) + len(hit.text) + 2 * ITEM_BYTES
+    for hit in hits:
+        size = len(hit.body) + len(hit.sig) + len(hit.text) + len(hit.context) + 3 * ITEM_BYTES
         if size <= room and len(hit.text) <= MAX_CHUNK:
-            kept.append(at)
+            kept.append(hit)
             room -= size
-    return kept
+    return tuple(kept)

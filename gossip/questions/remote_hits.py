@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from datetime import datetime
 from functools import cache, partial
-from itertools import chain, repeat
 from typing import Final, ParamSpec, TypeVar
 
 import msgspec
@@ -27,7 +26,7 @@ from gossip.drivers.copies.inbound import (
     verify_diff,
 )
 from gossip.replica import Replica
-from gossip.wire.messages import Tell, TellInContext, WireHit
+from gossip.wire.messages import Tell, WireHit
 from storage.model import EPOCH, AgentId, NodeId, ProjectId, Resident, Scope, ScopeKind
 from storage.rows.mesh import shared_rows
 from storage.rows.mesh.shared_rows import RemoteVersion
@@ -92,10 +91,9 @@ def decode_hits(
     """
     found = []
     is_own = cache(replica.node.keys.has_agent)  # cached, since it checks for a key file
-    contexts = chain(told.context if isinstance(told, TellInContext) else (), repeat(b""))
-    for hit, context in zip(told.hits[: question.limit], contexts, strict=False):
+    for hit in told.hits[: question.limit]:
         try:
-            found.append(_open(replica, question, member, hit, context, is_own))
+            found.append(_open(replica, question, member, hit, is_own))
         except CopyRefused as error:
             replica.hooks.count("told_refused_total", error.refusal.value)  # metric of refused hits
     return tuple(each for each in found if each is not None)
@@ -106,7 +104,6 @@ def _open(
     question: MeshQuestion,
     member: NodeId,
     hit: WireHit,
-    context: bytes,
     is_own: Callable[[AgentId], bool],
 ) -> MemberHit | None:
     """Decode a hit; None if the querying agent may not see it or its author is a local agent."""
@@ -126,7 +123,7 @@ def _open(
         _cosine(replica, question, inbound),
         RemoteRecord(resident, memory.origin_node, inbound),
         verified=bool(hit.sig),
-        context=unpack_context(context),
+        context=unpack_context(hit.context),
     )
 
 

@@ -1,8 +1,8 @@
 """The messages between peers; see docs/reference/protocol.md.
 
-A frame holds one message: an array whose first item is the integer tag. Tags are never reused and a
-published message never changes its fields; another layout is a new message. Signed bodies are
-opaque here. The limits of the fields are in `field_limits.py`.
+A frame holds one message: an array whose first item is the integer tag. Any change to a message
+needs a new `PROTOCOL_VERSION`. Signed bodies are opaque here. The limits of the fields are in
+`field_limits.py`.
 """
 
 from __future__ import annotations
@@ -42,7 +42,6 @@ from gossip.wire.field_limits import (
     Chunk,
     Conditions,
     Count,
-    Cursor,
     Digest,
     Energy,
     Id16,
@@ -115,9 +114,9 @@ class LinkUse(StrEnum):
 class Hello(_Fields, frozen=True, tag=1):
     """The sender's identity and state; the first message of each side."""
 
-    proto: Count  # protocol version, 2
-    # optional abilities; only a node with `tomb-gate` (it honours tombstones) is sent content
-    features: Annotated[tuple[Name, ...], Meta(max_length=32)]
+    proto: Count  # protocol version
+    release: Annotated[str, Meta(min_length=1, max_length=24)]  # only shown to people
+    run_id: Id16  # names this start of the sender; see `gossip/cores/twins.py`
     node_id: Id16  # must match the certificate
     mesh_id: MeshId  # must be equal on both sides
     nonce: Id16  # random; acks on this link repeat it
@@ -126,6 +125,7 @@ class Hello(_Fields, frozen=True, tag=1):
     # embedding models, first 64 characters of the id
     models: Annotated[tuple[Name, ...], Meta(max_length=16)]
     quarantined: bool  # the node may have missed deletions, so it sends no content for now
+    has_rotated_key: bool  # the sender ends the handshake with `RotatedKey`
 
 
 class Accepted(_Fields, frozen=True, tag=2):
@@ -157,7 +157,6 @@ class Pong(_Fields, frozen=True, tag=6):
 
     seq: Count  # the number of the ping
     wall_ms: Millis  # the sender's wall clock, since 1970
-    quarantined: bool  # the node sends no content for now
 
 
 class LinkState(_Fields, frozen=True, tag=7):
@@ -184,7 +183,7 @@ class Presences(_Fields, frozen=True, tag=8):
 
 
 class Hop(_Fields, frozen=True):
-    """The header of a copy: unsigned, rewritten at each hop, checked against the signed limits."""
+    """The state of a walk at one node: unsigned, and checked against the signed limits."""
 
     energy_milli: Energy  # energy of this branch in milli-units
     hop: Annotated[int, Meta(ge=0, le=255)]  # hops so far, 1 in the origin's copies
@@ -196,7 +195,7 @@ class Hop(_Fields, frozen=True):
 
 
 class Branch(Hop, frozen=True):
-    """A `Hop` that also names the members for which its receiver is responsible.
+    """The header of a copy: a `Hop`, and the members for which its receiver is responsible.
 
     Bit i of a set, least significant first, stands for the project's i-th member by node id.
     """
@@ -209,21 +208,10 @@ class Branch(Hop, frozen=True):
 
 
 class Copy(_Fields, frozen=True, tag=10):
-    """A diff: by walk, in answer to `Fetch`, or a new version for a peer with an older one."""
+    """A diff in answer to `Fetch`, or a new version for a peer with an older one."""
 
     body: Annotated[bytes, Meta(min_length=1, max_length=MAX_BODY)]  # signed bytes, msgpack
     sig: Signature  # Ed25519, by the agent
-    hop: Hop
-    repair: bool  # False for a walk; else `hop` is all 0
-
-
-class Ack(_Fields, frozen=True, tag=11):
-    """Answers a `Copy`."""
-
-    diff_id: Digest  # BLAKE2b-256 of a domain separation tag and the body
-    status: AckStatus
-    reason: ShortReason  # a refusal, else empty
-    nonce: Id16  # of the receiver's hello on this link
 
 
 class WantContent(_Fields, frozen=True, tag=12):
@@ -255,25 +243,26 @@ class WalkCopy(_Fields, frozen=True):
 
 
 class Copies(_Fields, frozen=True, tag=14):
-    """Walk copies, for a peer with the feature `batches`."""
+    """Diffs on their walks."""
 
     copies: Annotated[tuple[WalkCopy, ...], Meta(max_length=COPIES_PER_FRAME)]
 
 
 class Keep(_Fields, frozen=True, tag=16):
-    """A diff from its origin, which too few members want; for a peer with the feature `keep`."""
+    """A diff from its origin, which too few members want."""
 
     body: Annotated[bytes, Meta(min_length=1, max_length=MAX_BODY)]
     sig: Signature
 
 
 class Acks(_Fields, frozen=True, tag=15):
-    """Answers `Copies`; the fields of each item are those of `Ack`."""
+    """Answers `Copies`, `Copy` and `Keep`."""
 
+    # the id of each diff, what became of it, and the reason for a refusal
     acks: Annotated[
         tuple[tuple[Digest, AckStatus, ShortReason], ...], Meta(max_length=ACKS_PER_FRAME)
     ]
-    nonce: Id16
+    nonce: Id16  # of the receiver's hello on this link
 
 
 class Position(_Fields, frozen=True, tag=19):
@@ -287,17 +276,15 @@ class Position(_Fields, frozen=True, tag=19):
 
 
 class Tombs(_Fields, frozen=True, tag=20):
-    """Signed tombstones, withdrawals and fences, from the outbox or in answer to `TombPull`."""
+    """Signed tombstones, withdrawals and fences from the outbox."""
 
     # signed records; a withdrawal says that a memory is private, archived or soft-deleted
     records: Records
-    upto_seq: Count  # the sender's sequence number of the last record; 0 from the outbox
 
 
 class TombsAck(_Fields, frozen=True, tag=21):
     """Answers a `Tombs`. An id is the BLAKE2b-256 of the record's bytes."""
 
-    upto_seq: Count  # as in the `Tombs`
     # records that are applied or known
     ids: Annotated[tuple[Digest, ...], Meta(max_length=TOMBS_PER_PAGE)]
     # refused records, each with its reason
@@ -313,14 +300,6 @@ class TombPull(_Fields, frozen=True, tag=22):
     acked_seq: Count  # the receiver's sequence number up to which the sender has applied all
 
 
-class TombSynced(_Fields, frozen=True, tag=23):
-    """Ends the answer to `TombPull`."""
-
-    project: Id16
-    upto_seq: Count  # the sender's sequence number up to which it has sent all
-    in_sync: bool  # the sender has the tombstones of all live members
-
-
 class TombIds(_Fields, frozen=True, tag=24):
     """Answers a `TombPull` with one page of record ids, the first 16 bytes of their SHA-256."""
 
@@ -329,7 +308,7 @@ class TombIds(_Fields, frozen=True, tag=24):
     ids: Annotated[tuple[Id16, ...], Meta(max_length=IDS_PER_PAGE)]
     upto_seq: Count  # the sender's sequence number up to which it has listed all
     last: bool  # nothing follows
-    in_sync: bool  # as in `TombSynced`
+    in_sync: bool  # the sender has the tombstones of all live members
 
 
 class TombFetch(_Fields, frozen=True, tag=25):
@@ -489,28 +468,8 @@ class RotatedKey(_Fields, frozen=True, tag=49):
     sig: Signature  # by the newest key, of both node ids and both nonces, the sender's first
 
 
-class Pull(_Fields, frozen=True, tag=50):
-    """Asks for the ids of diffs that the sender wants."""
-
-    project: Id16
-    profile_version: Count  # version of the requesting node's interests
-    after: Cursor  # cursor of the last page, empty at first
-    full: bool  # include memories whose diff has expired
-
-
-class Page(_Fields, frozen=True, tag=51):
-    """Answers a `Pull`."""
-
-    project: Id16
-    ids: Annotated[tuple[Digest, ...], Meta(max_length=IDS_PER_PAGE)]  # diff ids, oldest first
-    # diff and memory ids of new versions that the asker wants only if it has an older one
-    revised: Annotated[tuple[tuple[Digest, Id16], ...], Meta(max_length=REVISED_PER_PAGE)]
-    next: Cursor  # cursor for the next `Pull`
-    last: bool  # nothing follows
-
-
 class Fetch(_Fields, frozen=True, tag=52):
-    """Asks for diffs by id; each is sent as a `Copy` with `repair`."""
+    """Asks for diffs by id; each is sent as a `Copy`."""
 
     ids: Annotated[tuple[Digest, ...], Meta(max_length=IDS_PER_FETCH)]
 
@@ -528,7 +487,6 @@ class PullSince(_Fields, frozen=True, tag=54):
     project: Id16
     profile_version: Count
     after_seq: Count
-    full: bool  # sign new diffs for own memories whose diff has expired
 
 
 class PageSince(_Fields, frozen=True, tag=55):
@@ -536,17 +494,13 @@ class PageSince(_Fields, frozen=True, tag=55):
 
     project: Id16
     after_seq: Count  # as in the request
-    ids: Annotated[tuple[Digest, ...], Meta(max_length=IDS_PER_PAGE)]  # as in `Page`
+    ids: Annotated[tuple[Digest, ...], Meta(max_length=IDS_PER_PAGE)]  # diff ids, oldest first
+    versions: Versions  # of each diff in `ids`
+    # diff and memory ids of new versions that the asker wants only if it has an older one
     revised: Annotated[tuple[tuple[Digest, Id16], ...], Meta(max_length=REVISED_PER_PAGE)]
     upto_seq: Count  # the sender's sequence number up to which it has looked
     last: bool  # nothing follows
     withheld: bool  # diffs that are still in flight were left out; ask again later
-
-
-class PageOfVersions(PageSince, frozen=True, tag=56):
-    """A `PageSince` for a peer with the feature `compare`."""
-
-    versions: Versions  # of each diff in `ids`
 
     def __post_init__(self) -> None:
         if len(self.versions) != len(self.ids) * VERSION_BYTES:
@@ -580,6 +534,10 @@ class Ask(_Fields, frozen=True, tag=62):
     filters: Conditions  # name and value of each condition that hits must meet
     limit: Annotated[int, Meta(ge=1, le=MAX_REPLY_HITS)]  # maximum number of hits
     budget_ms: Annotated[int, Meta(ge=1, le=60_000)]  # the sender's timeout
+    # the question as it was put, in which the member finds speakers and dates; empty if it is long
+    text: Annotated[str, Meta(max_length=MAX_QUESTION)] = ""
+    now_ms: Millis = 0  # from which "yesterday" counts
+    utc_offset_s: Annotated[int, Meta(ge=-86_399, le=86_399)] = 0  # of the asker's time zone
 
 
 class TellStatus(StrEnum):
@@ -598,6 +556,8 @@ class WireHit(_Fields, frozen=True):
     body: Annotated[bytes, Meta(min_length=1, max_length=MAX_BODY)]  # as in `Copy`
     sig: Annotated[bytes, Meta(max_length=64)]  # empty for a copy whose signature is not kept
     text: Annotated[bytes, Meta(max_length=MAX_CHUNK)]  # UTF-8, if `body` only refers to it
+    # what the hit's neighbours add to its score: see `pack_context`
+    context: Annotated[bytes, Meta(max_length=8)] = b""
 
 
 class Tell(_Fields, frozen=True, tag=63):
@@ -607,23 +567,6 @@ class Tell(_Fields, frozen=True, tag=63):
     status: TellStatus
     hits: Annotated[tuple[WireHit, ...], Meta(max_length=MAX_REPLY_HITS)]  # best first
     omitted: Annotated[int, Meta(ge=0, le=MAX_REPLY_HITS)]  # hits that the frame had no room for
-
-
-class AskInWords(Ask, frozen=True, tag=64):
-    """An `Ask` with the question as it was put, in which the member finds speakers and dates."""
-
-    text: Annotated[str, Meta(min_length=1, max_length=MAX_QUESTION)]
-    now_ms: Millis  # from which "yesterday" counts
-    utc_offset_s: Annotated[int, Meta(ge=-86_399, le=86_399)]  # of the asker's time zone
-
-
-class TellInContext(Tell, frozen=True, tag=65):
-    """Answers an `AskInWords`."""
-
-    context: Annotated[
-        tuple[Annotated[bytes, Meta(max_length=8)], ...], Meta(max_length=MAX_REPLY_HITS)
-    ]
-    """For each hit, what its neighbours add to its score: see `pack_context`."""
 
 
 class SubjectAsk(_Fields, frozen=True, tag=70):
@@ -801,7 +744,6 @@ Message: TypeAlias = (
     | LinkState
     | Presences
     | Copy
-    | Ack
     | WantContent
     | Content
     | Copies
@@ -811,7 +753,6 @@ Message: TypeAlias = (
     | Tombs
     | TombsAck
     | TombPull
-    | TombSynced
     | TombIds
     | TombFetch
     | TombRecords
@@ -830,19 +771,14 @@ Message: TypeAlias = (
     | KeyHandover
     | Removed
     | RotatedKey
-    | Pull
-    | Page
     | Fetch
     | FetchDone
     | PullSince
     | PageSince
-    | PageOfVersions
     | DigestPull
     | DigestMsg
     | Ask
     | Tell
-    | AskInWords
-    | TellInContext
     | SubjectAsk
     | SelectionAsk
     | OfficerTell

@@ -3998,27 +3998,18 @@ class BlockingApi:
         *,
         node_id: str,
         keep_memories: bool | None = None,
-        allow_outdated: bool | None = None,
         dry_run: bool | None = None,
     ) -> types.NodeRevoked:
         """Exclude a node from a project.
 
-        A node to exclude from the project `name`. Members delete its memories unless they are kept.
-
-        `allow_outdated` keeps them although members of an earlier version will delete their copies.
+        A node to exclude from the project `name`. Its memories go unless they are kept.
 
         HTTP: `POST /api/projects/{name}/revoke`. Access: admin.
         """
         return self._invoke(
             "revoke_node",
             mnemesh.types.NodeRevoked,
-            {
-                "name": name,
-                "node_id": node_id,
-                "keep_memories": keep_memories,
-                "allow_outdated": allow_outdated,
-                "dry_run": dry_run,
-            },
+            {"name": name, "node_id": node_id, "keep_memories": keep_memories, "dry_run": dry_run},
             is_read=False,
         )
 
@@ -4036,23 +4027,14 @@ class BlockingApi:
         """
         return self._invoke("revoke_token", mnemesh.types.Revoked, {"id": id}, is_read=False)
 
-    def rotate_node_key(self, *, allow_outdated: bool | None = None) -> types.NodeKey:
+    def rotate_node_key(self) -> types.NodeKey:
         """Replace the keys that authenticate this node and sign its erasure documents.
-
-        `allow_outdated` proceeds although some members cannot follow a rotation.
 
         HTTP: `POST /api/node/rotate-key`. Access: admin.
         """
-        return self._invoke(
-            "rotate_node_key",
-            mnemesh.types.NodeKey,
-            {"allow_outdated": allow_outdated},
-            is_read=False,
-        )
+        return self._invoke("rotate_node_key", mnemesh.types.NodeKey, {}, is_read=False)
 
-    def rotate_project_key(
-        self, name: str, *, allow_outdated: bool | None = None, without: str | None = None
-    ) -> types.KeyHolders:
+    def rotate_project_key(self, name: str, *, without: str | None = None) -> types.KeyHolders:
         """Replace a project's key; the other key holders must be connected.
 
         The project `name`; the key holder `without` does not get the new key.
@@ -4062,7 +4044,7 @@ class BlockingApi:
         return self._invoke(
             "rotate_project_key",
             mnemesh.types.KeyHolders,
-            {"name": name, "allow_outdated": allow_outdated, "without": without},
+            {"name": name, "without": without},
             is_read=False,
         )
 

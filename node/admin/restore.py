@@ -27,7 +27,6 @@ from erasure import driver, journal, ledger_check, ledger_copies, notices
 from erasure.erasure_context import State, reached
 from erasure.log_entries import LedgerKind
 from gossip import service
-from gossip.wire.hello import KEEPS_LEDGERS
 from mnemesh.versions import is_older
 from node.access.tokens import SECRET_BYTES
 from node.admin import keyring_start, went_back
@@ -383,13 +382,11 @@ async def _fetch_ledger(services: Services, stop: trio.Event) -> bool:
     deadline = 0.0
     while ctx.answered is not None and (awaited := keepers - ctx.answered):
         for peer in awaited - asked:
-            if (channel := members.channel(peer)) is None:
+            if members.channel(peer) is None:
                 members.want_link(peer)
-            elif KEEPS_LEDGERS in channel.hello.features:
+            else:
                 await ledger_copies.ask_back(ctx, peer)
                 asked.add(peer)
-            else:
-                keepers.remove(peer)
         head = await services.db.read_committed(ledger.head)
         if size != (size := head.size if head else 0):
             deadline = trio.current_time() + LEDGER_S

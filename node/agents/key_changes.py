@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from typing import Final
 
 import trio
@@ -12,7 +12,6 @@ from erasure import ledger_copies
 from erasure.erasure_context import State, reached
 from gossip import service
 from gossip.gossip_context import GossipContext
-from gossip.wire.hello import shares_roster
 from node.agents.projects import ProjectDirectory
 from storage.errors import Conflict, NotFound, Unavailable
 from storage.identity import clock
@@ -27,21 +26,6 @@ from storage.signers import peer_keys
 
 CONFIRM_S: Final = 10.0
 """How long a member may take to prove that it has received a key."""
-
-
-class OutdatedMembers(Conflict):
-    """Some members run an earlier version, on which the change has another effect."""
-
-    code = "outdated_members"
-
-
-def check_outdated(mesh: GossipContext, nodes: Iterable[NodeId], effect: str) -> None:
-    """Raise OutdatedMembers, saying that they will have this `effect`, if there are any."""
-    if found := sorted(set(nodes) - {mesh.replica.node.node_id}):
-        named = ", ".join(each.hex() for each in found[:5]) + (", ..." if found[5:] else "")
-        raise OutdatedMembers(
-            f"members that run mnemesh 0.2, or have not been online yet ({named}), will {effect}"
-        )
 
 
 async def add_holder(
@@ -75,13 +59,11 @@ async def rotate_project_key(
     projects: ProjectDirectory,
     name: str,
     without: NodeId | None,
-    *,
-    allow_outdated: bool,
 ) -> tuple[ProjectAccess, list[NodeId]]:
     """Replace a project key and send it to all holders but `without`; returns who gets it.
 
     The other holders must be linked, so that none rotates it at the same time. Raises NotFound,
-    Forbidden without the key, OutdatedMembers and Conflict.
+    Forbidden without the key, and Conflict.
     """
     node = mesh.replica.node
     async with mesh.replica.access.signing:
@@ -105,9 +87,6 @@ async def rotate_project_key(
             await _check_linked(
                 mesh, holder, "start it, or use `mnemesh project holder remove` on it"
             )
-        if not allow_outdated:
-            effect = "stay in the mesh, but also accept the old key until they are upgraded"
-            check_outdated(mesh, mesh.links.roster.without_record(project), effect)
         new = Ed25519PrivateKey.generate()
         scope = Scope(ScopeKind.PROJECT, project.project_id)
         row = await mesh.replica.db.read(scopes.by_handle, scope.kind, node.handle(scope))
@@ -119,7 +98,7 @@ async def rotate_project_key(
             holders=tuple(staying),
         )
         history = KeyHistory(project.chain.rotated(old, rotation).wires)
-        # As an operator's key, the new one can sign deletions for members of earlier versions.
+        # As an operator's key, the new one still verifies its deletions after the next rotation.
         changed = project.changed(first, operators=(*project.acl.operators, rotation.key))
         node.keys.keep_project(project.project_id, first, new)
         with mesh.replica.access.changing():
@@ -139,10 +118,10 @@ async def _store_rotation(tx: Tx, changed: Project, history: KeyHistory) -> None
     await registry.put_key_history(tx, changed.project_id, history)
 
 
-async def rotate_node_key(mesh: GossipContext, *, allow_outdated: bool) -> KeyChain:
+async def rotate_node_key(mesh: GossipContext) -> KeyChain:
     """Replace the keys that authenticate this node and sign its erasure documents.
 
-    Raises OutdatedMembers, and Conflict while peers still expect documents under the old key.
+    Raises Conflict while peers still expect documents under the old key.
     """
     node = mesh.replica.node
     roster = mesh.links.roster
@@ -154,11 +133,6 @@ async def rotate_node_key(mesh: GossipContext, *, allow_outdated: bool) -> KeyCh
                 "an erasure is running or its documents have not reached all members, who would "
                 "reject them after the rotation; see `mnemesh erasure list` and `mnemesh members`"
             )
-        if not allow_outdated:
-            projects = mesh.replica.access.current.projects.values()
-            outdated = [each for project in projects for each in roster.without_record(project)]
-            effect = "stay linked, but also accept the old node key until they are upgraded"
-            check_outdated(mesh, outdated, effect)
         old = roster.rotated_key or node.identity.private_key
         new = Ed25519PrivateKey.generate()
         chain = roster.chain_of(node.node_id) or KeyChain(public_bytes(old))
@@ -186,12 +160,9 @@ async def _has_documents_under_way(tx: Tx) -> bool:
 
 
 async def _check_linked(mesh: GossipContext, node_id: NodeId, remedy: str) -> None:
-    channel = await mesh.members.connect(node_id)
-    label = mesh.links.roster.label(node_id)
-    if channel is None:
+    if await mesh.members.connect(node_id) is None:
+        label = mesh.links.roster.label(node_id)
         raise Conflict(f"{label} is not connected, so it cannot receive the key; {remedy}")
-    if not shares_roster(channel.own, channel.hello):
-        raise Conflict(f"{label} runs mnemesh 0.2; upgrade it first")
 
 
 async def _unconfirmed(

@@ -13,7 +13,6 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from mnemesh.versions import is_older
 from node.cli.calls import Answer, argument, calls, calls_long
 from node.cli.command_group import EXISTING_FILE, CommandGroup, Failure, json_option
 from node.cli.members import member_id
@@ -22,7 +21,6 @@ from node.cli.output_file import force_option, new_file, output_option
 from node.cli.privacy.holdings import report_lines
 from node.cli.terminal import memory_count, print_json, print_lines, print_pairs, safe, table
 from node.text_files import open_text, parse_json
-from node.version import MOVES_SESSIONS
 from storage.model import find_id
 
 MAX_FIRST: Final = 1 << 16
@@ -183,7 +181,6 @@ def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> Non
         for line in lines:
             file.write(f"{line}\n".encode())
             count += "memory" in parse_json(line)
-    _warn_if_outdated(node, home)
     written = f"{memory_count(count)} in {output}"
     click.echo(f"{written}; now run `mnemesh agent adopt` on {to}", err=True)
 
@@ -192,18 +189,6 @@ def _project_of(node: Node, name: str) -> str | None:
     """The project of an agent; None also once its move has begun, since the node then refuses."""
     response = node.send(Api.get_agent, name)
     return read_json(response)["project"] if response.is_success else None
-
-
-def _warn_if_outdated(node: Node, home: str) -> None:
-    response = node.send(Api.members)
-    for member in read_json(response)["members"] if response.is_success else ():
-        version = member.get("version")
-        if member["node_id"] == home and version and is_older(version, MOVES_SESSIONS):
-            warning = (
-                f"warning: the new home runs version {version}, so sessions and the record of "
-                "removed texts stay behind; to move them too, upgrade it and repeat this command"
-            )
-            click.echo(safe(warning), err=True)
 
 
 @agent.command("adopt")

@@ -240,7 +240,7 @@ def _finish(
     """Settle whether the node's own agent shares, and print the result."""
     sharing = offer_sharing(node, joined["project_id"], share, may_ask=not as_json)
     mesh = _follow_catch_up(node, is_shown=not as_json)
-    is_in_step = mesh.get("in_step", True)  # an older node does not say
+    is_in_step = mesh["in_step"]
     if as_json:
         place = {"workspace": str(workspace.root), "url": node.url}
         print_json(joined | place | {"sharing": sharing, "in_step": is_in_step})
@@ -267,7 +267,7 @@ def _follow_catch_up(node: Node, *, is_shown: bool) -> dict[str, Any]:
     while True:
         mesh: dict[str, Any] = node.call(Api.status)["mesh"]
         now = time.monotonic()
-        if mesh.get("in_step", True) or now - begun > CATCH_UP_S or now - changed_at > STALLED_S:
+        if mesh["in_step"] or now - begun > CATCH_UP_S or now - changed_at > STALLED_S:
             return mesh
         if mesh["fetched"] > fetched:
             fetched, changed_at = mesh["fetched"], now

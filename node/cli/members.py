@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
@@ -12,9 +11,9 @@ import click
 
 from node.agents.node_names import ID_PREFIX, find_node
 from node.cli.calls import Answer, calls
-from node.cli.command_group import Failure, confirm, json_option
+from node.cli.command_group import Failure, json_option
 from node.cli.command_help import Command
-from node.cli.node_api import Api, Method, Node, error_text, read_json, with_node
+from node.cli.node_api import Api, Node, read_json, with_node
 from node.cli.terminal import age, print_json, print_pairs, safe, table
 from node.version import VERSION
 from storage.errors import MnemeshError
@@ -22,15 +21,14 @@ from storage.model import find_id, name_key
 
 NODE_ID: Final = re.compile(r"\b[0-9a-f]{32}\b")
 
-outdated_option = click.option(
-    "--yes", is_flag=True, help="Proceed although some members run mnemesh 0.2."
-)
+unneeded_yes = click.option("--yes", is_flag=True, hidden=True, expose_value=False)
+"""Scripts may pass `--yes` to an irreversible command that asks for no confirmation."""
 
 
 def member_id(node: Node, text: str, project: str | None = None) -> str:
     """The id of the member with this name, id or start of an id, in `project` if that is given.
 
-    Nodes before 0.7 take only ids. Raises Failure.
+    Raises Failure.
     """
     if (node_id := find_id(text)) is not None:
         return node_id.hex()
@@ -50,19 +48,6 @@ def projects_called(node: Node, text: str) -> list[dict[str, Any]]:
     if (project_id := find_id(text)) is not None:
         return [one for one in known if find_id(one["id"]) == project_id]
     return [one for one in known if name_key(one["name"]) == name_key(text)]
-
-
-def call_despite_outdated(node: Node, method: Method[...], *, yes: bool, **fields: Any) -> Any:
-    """Run an operation; if it would affect members that run an earlier version, ask first."""
-    response = node.send(method, **fields, allow_outdated=yes)
-    if not response.is_error:
-        return read_json(response)
-    if read_json(response).get("code") != "outdated_members":
-        raise Failure(error_text(response))
-    if not sys.stdin.isatty():
-        raise Failure(f"nothing was done: {error_text(response)}. Upgrade them, or pass --yes")
-    confirm(f"Warning: {error_text(response)}. Continue?")
-    return node.call(method, **fields, allow_outdated=True)
 
 
 def label(member: Mapping[str, Any]) -> str:

@@ -11,7 +11,7 @@ from typing import Any, Final
 import click
 
 from node.cli.command_group import CommandGroup, Failure, json_option
-from node.cli.members import call_despite_outdated, label, labels, member_id, outdated_option
+from node.cli.members import label, labels, member_id, unneeded_yes
 from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.sharing import given_path, offer_sharing, project_share, share_option, sharing_lines
@@ -112,10 +112,10 @@ def project_admit(
 ) -> None:
     """Admit a node by its CERTIFICATE (a PEM file, or - for standard input).
 
-    `mnemesh invite` is simpler; use this if the new node cannot reach a key holder, or runs an
-    earlier version. It writes the invitation to pass to `mnemesh join` on the other node.
-    The invitation contains a secret key of the mesh. One of the two nodes must have gossip.listen
-    in its agent.yaml, and so must a node with an --address.
+    `mnemesh invite` is simpler; use this if the new node cannot reach a key holder. It writes the
+    invitation to pass to `mnemesh join` on the other node. The invitation contains a secret key of
+    the mesh. One of the two nodes must have gossip.listen in its agent.yaml, and so must a node
+    with an --address.
 
     \b
     Example:
@@ -201,8 +201,7 @@ def project_address(node: Node, name: str, node_id: str, address: str) -> None:
     """Update the address of a project member that has moved.
 
     Members tell each other their addresses, so this is needed only if the moved node cannot reach
-    any of them, or for members of an earlier version. Run it on a key holder. `mnemesh status` on
-    the moved node prints the full command.
+    any of them. Run it on a key holder. `mnemesh status` on the moved node prints the full command.
 
     \b
     Example:
@@ -222,9 +221,9 @@ def project_address(node: Node, name: str, node_id: str, address: str) -> None:
     default=None,
     help="Whether the members keep what its agents shared. Default: ask.",
 )
-@outdated_option
+@unneeded_yes
 @with_node
-def project_revoke(node: Node, name: str, node_id: str, keep: bool | None, yes: bool) -> None:
+def project_revoke(node: Node, name: str, node_id: str, keep: bool | None) -> None:
     """Permanently remove a node from a project.
 
     NODE is a name or id shown by `mnemesh members`. Shows how many memories of its agents this node
@@ -238,9 +237,7 @@ def project_revoke(node: Node, name: str, node_id: str, keep: bool | None, yes: 
     member = member_id(node, node_id, name)
     if keep is None:
         keep = _ask_to_keep(node.call(Api.revoke_node, name, node_id=member, dry_run=True))
-    answer = call_despite_outdated(
-        node, Api.revoke_node, name=name, node_id=member, keep_memories=keep, yes=yes
-    )
+    answer = node.call(Api.revoke_node, name, node_id=member, keep_memories=keep)
     click.echo(safe(f"revoked  {answer['revoked']}  {answer['name'] or ''}".rstrip()))
     if answer["agents"]:
         click.echo(
@@ -321,23 +318,23 @@ def holder_add(node: Node, name: str, node_id: str) -> None:
 @project_holder.command("remove")
 @click.argument("name", metavar="PROJECT")
 @click.argument("node_id", metavar="NODE")
-@outdated_option
+@unneeded_yes
 @with_node
-def holder_remove(node: Node, name: str, node_id: str, yes: bool) -> None:
+def holder_remove(node: Node, name: str, node_id: str) -> None:
     """Rotate the project key and withhold the new one from a key holder, which stays a member.
 
     \b
     Example:
       mnemesh project holder remove team laptop
     """
-    _rotate(node, name, {"without": member_id(node, node_id, name)}, yes=yes)
+    _rotate(node, name, without=member_id(node, node_id, name))
 
 
 @project.command("rotate-key")
 @click.argument("name", metavar="PROJECT")
-@outdated_option
+@unneeded_yes
 @with_node
-def project_rotate_key(node: Node, name: str, yes: bool) -> None:
+def project_rotate_key(node: Node, name: str) -> None:
     """Replace the project key, for example after a key holder was lost.
 
     The other key holders must be connected, and get the new key. Earlier deletions and evidence
@@ -347,11 +344,11 @@ def project_rotate_key(node: Node, name: str, yes: bool) -> None:
     Example:
       mnemesh project rotate-key team
     """
-    _rotate(node, name, {}, yes=yes)
+    _rotate(node, name, without=None)
 
 
-def _rotate(node: Node, name: str, body: dict[str, str], *, yes: bool) -> None:
-    answer = call_despite_outdated(node, Api.rotate_project_key, name=name, **body, yes=yes)
+def _rotate(node: Node, name: str, *, without: str | None) -> None:
+    answer = node.call(Api.rotate_project_key, name, without=without)
     print_pairs(
         [("rotated", answer["key"]), ("key holders", [*map(labels(node), answer["holders"])])]
     )

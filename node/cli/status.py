@@ -24,7 +24,7 @@ from node.cli.command_group import (
     path_option,
 )
 from node.cli.command_help import Command
-from node.cli.members import call_despite_outdated, outdated_option, summary
+from node.cli.members import summary, unneeded_yes
 from node.cli.node_api import WARNED, Api, Node, NotAdmitted, await_ready, open_node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import age, print_json, print_pairs, safe
@@ -316,10 +316,10 @@ def node_show(answer: Answer) -> None:
 
 
 @node_group.command("rotate-key")
-@outdated_option
+@unneeded_yes
 @json_option
 @with_node
-def node_rotate_key(node: Node, yes: bool, as_json: bool) -> None:
+def node_rotate_key(node: Node, as_json: bool) -> None:
     """Replace the keys that authenticate this node and sign its erasure documents.
 
     The node keeps its id, agents and memories, and earlier evidence still verifies. Members refuse
@@ -330,7 +330,7 @@ def node_rotate_key(node: Node, yes: bool, as_json: bool) -> None:
     Example:
       mnemesh node rotate-key
     """
-    answer = call_despite_outdated(node, Api.rotate_node_key, yes=yes)
+    answer = node.call(Api.rotate_node_key)
     if as_json:
         print_json(answer)
         return

@@ -17,6 +17,7 @@ from gossip.cores.quarantine import QuarantineCause
 from gossip.gossip_context import GossipContext
 from gossip.settings import parse_address
 from gossip.views import MemberView, members
+from mnemesh.versions import VERSION, is_older
 from node.embed.catalog import how_to_match, label_of
 from node.monitoring.node_problems import MAX_LISTED
 from node.services import Services
@@ -161,17 +162,26 @@ def stamp_problems(services: Services) -> Iterator[NodeProblem]:
         )
 
 
+def _other_protocol(peer: NodeId, release: str | None) -> NodeProblem:
+    named = f"mnemesh {release}" if release else "another version of mnemesh"
+    if release and is_older(VERSION, release):
+        remedy = f"install mnemesh {release} on this node and restart it"
+    else:
+        remedy = f"install mnemesh {VERSION} on that node and restart it"
+    return NodeProblem(
+        "peer_outdated",
+        f"runs {named}, and counts as offline; memories and deletions wait for the upgrade",
+        remedy,
+        peer=peer.hex(),
+    )
+
+
 def link_problems(services: Services) -> Iterator[NodeProblem]:
     """Outdated members, silent ones with an address, mismatched models, and clock skew."""
     mesh = services.mesh
     outdated = services.mesh.links.outdated
     for member in [each for each in members(mesh) if each.node_id in outdated][:MAX_LISTED]:
-        yield NodeProblem(
-            "peer_outdated",
-            "runs an older protocol and must be upgraded; no memories or deletions are exchanged",
-            "install this version of mnemesh on that node and restart it",
-            peer=member.node_id.hex(),
-        )
+        yield _other_protocol(member.node_id, outdated[member.node_id].release)
     if services.local.wall() - services.lifecycle.started_at > FIRST_CONTACT:
         silent = [each for each in members(mesh) if each.status == PeerState.DEAD]
         silent = [each for each in silent if each.address and not _is_cut_off(mesh, each.node_id)]
@@ -240,7 +250,7 @@ def address_problems(services: Services) -> Iterator[NodeProblem]:
             continue
         if not address and not mesh.replica.settings.peers and is_alone:
             has_target = any(mesh.links.roster.addresses_of(peer, access) for peer in peers)
-            was_linked = any(mesh.members.peers[each].features is not None for each in peers)
+            was_linked = any(mesh.members.peers[each].release is not None for each in peers)
             if not has_target or (listed and not was_linked and mesh.members.dial_faults):
                 yield NodeProblem(
                     "not_listening",
@@ -250,10 +260,9 @@ def address_problems(services: Services) -> Iterator[NodeProblem]:
                     "agent.yaml and restart it",
                     project=project.name,
                 )
-        # Upgraded members learn a new address from this node or from each other.
-        relies_on_list = is_alone or peers & {*mesh.links.roster.without_record(project)}
+        # A linked member learns a new address from this node, and passes it on.
         if (
-            relies_on_list
+            is_alone
             and listed
             and address
             and parse_address(listed)[1] != parse_address(address)[1]

@@ -23,7 +23,6 @@ from gossip.cores.digest import DIGEST_BYTES, decode
 from gossip.cores.member_choice import KnownDigests
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile, ProfileEntry
-from gossip.cores.profile_format import SIMPLE_ENTRIES
 from gossip.settings import PPM
 from node.embed.embedder import BundledEmbedder
 from ops.bench.ask_mesh import ALPHA, MODEL, PROJECT, Corpus, SimulatedMesh, TextMask, node_id
@@ -42,6 +41,7 @@ from ops.bench.text_tasks import (
 )
 from ops.tooling.corpus import load_default, question
 
+INTERESTS = 16  # in the profile of a node
 SIZES: Final = (12, 50, 200)
 QUESTIONS: Final = 300
 HARD_QUESTIONS: Final = 900
@@ -274,7 +274,7 @@ def _interests(task: AskTask, places: NDArray[np.int64]) -> Vectors:
     by_subject: dict[str, list[int]] = {}
     for each in places.tolist():
         by_subject.setdefault(task.subjects[each], []).append(each)
-    largest = sorted(by_subject.values(), key=len, reverse=True)[:SIMPLE_ENTRIES]
+    largest = sorted(by_subject.values(), key=len, reverse=True)[:INTERESTS]
     means = [task.library.vectors[chosen].mean(axis=0) for chosen in largest]
     return unit(np.array(means, np.float32).reshape(len(means), task.library.vectors.shape[1]))
 

@@ -11,7 +11,6 @@ import sys
 import tempfile
 import time
 from collections.abc import Sequence
-from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
 
@@ -21,9 +20,8 @@ from mnemesh.client import ClientError
 from ops.chaos.chaos_run import run
 from ops.mesh import report
 from ops.mesh.__main__ import FAULTS, WIDTH, stop_nodes
-from ops.mesh.earlier_port import without_new_fields
 from ops.mesh.mesh_run import MeshRun
-from ops.mesh.nodes import compile_kernels, create_nodes
+from ops.mesh.nodes import create_nodes
 
 NODES: Final = range(2, 8)
 CEILING: Final = 500
@@ -46,16 +44,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         "--seed", type=int, help="makes the same plan of faults and calls again (default: random)"
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the report as JSON")
-    parser.add_argument(
-        "--mixed",
-        type=Path,
-        metavar="CHECKOUT",
-        help="the last node runs the code of this checkout, such as an earlier release",
-    )
-    options = parser.parse_args(arguments)
-    if options.mixed and not (options.mixed / "node" / "cli" / "main.py").is_file():
-        parser.error(f"{options.mixed} is not a checkout of mnemesh")
-    return options
+    return parser.parse_args(arguments)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -70,9 +59,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
     root = Path(tempfile.mkdtemp(prefix="mnm-"))
     root.chmod(0o755)
     nodes = create_nodes(root, names, CEILING)
-    if options.mixed:
-        nodes[-1].root = options.mixed.resolve()
-        compile_kernels(nodes[-1].root)
     for node in nodes:
         node.config["gossip"]["tau"] = -1  # no similarity threshold: accept all memories
         node.write_config()
@@ -84,8 +70,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     begun = time.monotonic()
     code = None
     try:
-        with without_new_fields() if options.mixed else nullcontext():
-            run(mesh, seed, options.seconds)
+        run(mesh, seed, options.seconds)
     except (*FAULTS, ClientError) as error:
         mesh.findings.failure = f"{type(error).__name__}: {error}"
     except KeyboardInterrupt:

@@ -74,7 +74,7 @@ class Caller:
     def correct(self, client: BlockingClient, key: str, choice: float) -> None:
         """Store a memory that replaces a colleague's, which may not have arrived or may be gone."""
         candidates = self.journal.correctable(self.agent, self.project)
-        if not candidates or not self.node.applies_corrections:
+        if not candidates:
             return
         wrong, wrong_id = candidates[int(choice * len(candidates))]
         began = self.journal.now()

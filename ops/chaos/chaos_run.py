@@ -74,7 +74,7 @@ def write_through(
     delayed = [
         Caller(each.node, each.agent, each.project, journal)
         for each in callers
-        if each.project == plan.ALL and each.node.refuses_late_writes
+        if each.project == plan.ALL
     ]
     with ThreadPoolExecutor(max_workers=len(callers) + len(delayed) + len(mesh.nodes) + 1) as pool:
         try:

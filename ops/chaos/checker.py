@@ -37,7 +37,6 @@ class NodeState:
 
     copies: Mapping[str, frozenset[str]]  # ids of the readable memories by key
     quarantined: bool = False
-    ignores_corrections: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,8 +125,7 @@ def check(
         corrected = [
             name
             for name, state in states.items()
-            if not state.ignores_corrections
-            and any(call.keys[0] in state.copies for call in memory.corrections)
+            if any(call.keys[0] in state.copies for call in memory.corrections)
         ]
         found += [
             Violation(kind, name, key, ids or memory.ids_of(key), concerned)

@@ -11,7 +11,7 @@ from mnemesh.client import BlockingClient
 from ops.chaos import plan
 from ops.chaos.checker import NodeState
 from ops.mesh.mesh_run import mesh_of
-from ops.mesh.nodes import ROOT, Node
+from ops.mesh.nodes import Node
 
 PAGE: Final = 200
 HITS: Final = 3
@@ -31,7 +31,7 @@ def listed(node: Node, agents: Iterable[str]) -> NodeState:
             if cursor is None:
                 break
     ids = {key: frozenset(found) for key, found in copies.items()}
-    return NodeState(ids, bool(mesh_of(node)["quarantined"]), not node.applies_corrections)
+    return NodeState(ids, bool(mesh_of(node)["quarantined"]))
 
 
 def recalled(node: Node, agents: Iterable[str], keys: Sequence[str]) -> dict[str, frozenset[str]]:
@@ -47,11 +47,6 @@ def recalled(node: Node, agents: Iterable[str], keys: Sequence[str]) -> dict[str
 def _hits(node: Node, agent: str, keys: Sequence[str]) -> Iterator[tuple[str, str, str]]:
     """Key, id and content of each hit of default and fast recalls."""
     asked = list(product(keys, (False, True)))
-    if node.root != ROOT:  # an older node does not understand this client's recalls
-        for key, fast in asked:
-            hits = node.api.recall(agent, plan.text_of(key), HITS, fast=fast)
-            yield from ((key, hit["id"], hit["content"]) for hit in hits)
-        return
     with BlockingClient(node.workspace, agent=agent, token=node.token) as client:
         for key, fast in asked:
             answer = client.recall(plan.text_of(key), limit=HITS, fast=fast)

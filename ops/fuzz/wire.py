@@ -29,7 +29,8 @@ from gossip.drivers.links.tls import check_admissible
 from gossip.drivers.links.traffic import cost_of
 from gossip.wire import codec, first_contact
 from gossip.wire.frames import HEADER_BYTES, FrameReader
-from gossip.wire.hello import is_older_hello
+from gossip.wire.hello import PROTOCOL_VERSION, other_protocol_of_hello
+from gossip.wire.messages import Hello
 from storage.errors import InvalidInput
 from storage.identity import clock, records, rotation
 from storage.identity.access_list import AclBody, AclNode, Project, build_access_list, open_acl
@@ -50,13 +51,14 @@ _sign: Final = partial(records.sign_bytes, _NODE.private_key)
 _ACL: Final = AclBody(
     mesh="m", project=_ID, name="p", version=1, nodes=(AclNode(certificate=_NODE.certificate_der),)
 )
+_HELLO: Final = Hello(PROTOCOL_VERSION, "0", _ID, _ID, "mesh", _ID, (), (), False, False)
 _ACCESS: Final = build_access_list(
     [Project(_ID, "p", _PUBLIC, _sign(records.DOMAIN_ACL, records.encode(_ACL)), 1)], ()
 )
 
 
 def _frame(data: bytes) -> None:
-    is_older_hello(data)
+    other_protocol_of_hello(data, _HELLO)
     message = codec.decode(data)
     assert min(cost_of(message)[1:]) >= 0
     assert codec.decode(msgspec.msgpack.encode(message)) == message
@@ -229,7 +231,6 @@ def _records() -> Iterator[tuple[str, msgspec.Struct]]:
     yield "fence", records.SelectionMessage(fence=selection, tombstones=tombstones)
     yield "consent", records.SelectionConsent(found=1, tombstones=tombstones)
     about: dict[str, Any] = {"node": _NODE.node_id, "project": _ID, "model": "m"}
-    entries = (profile_format.ProfileEntryBody(memory=_ID, q=b"\x01\x7f", bias_ppm=0),) * 2
     subscription = profile_format.SubscriptionBody(
         agent=_ID, since=_STAMP, with_users=False, subjects=((b"\x01\x7f", 1),), conditions=()
     )
@@ -239,9 +240,8 @@ def _records() -> Iterator[tuple[str, msgspec.Struct]]:
         "keeps_users": True,
     }
     own = ((_ID, b"\x01\x7f", 0, _ID),)
-    whole = profile_format.FullProfileBody(**about, **full, entries=own, tau_ppm=1, version=_STAMP)
+    whole = profile_format.ProfileBody(**about, **full, entries=own, tau_ppm=1, version=_STAMP)
     yield "profile", whole
-    yield "profile", profile_format.ProfileBody(**about, entries=entries, tau_ppm=1, version=_STAMP)
     groups: dict[str, Any] = {"codes": b"\x01\x02", "sizes": b"\x01\x00" * 2, "stems": bytes(4)}
     yield "digest", digest.DigestBody(**about, **groups, version=_STAMP, memories=2)
     card = records.AgentCard(public=_PUBLIC, project=_ID, home=_NODE.node_id, hlc=_STAMP, name="a")

@@ -103,16 +103,6 @@ class Node:
     _api: Api | None = None
 
     @property
-    def applies_corrections(self) -> bool:
-        """False for a release before 0.4."""
-        return (self.root / "storage/postgres/migrations/0065_pre_corrections.sql").is_file()
-
-    @property
-    def refuses_late_writes(self) -> bool:
-        """False for a release before 0.6."""
-        return (self.root / "storage/postgres/migrations/0075_pre_removal_marks.sql").is_file()
-
-    @property
     def address(self) -> str:
         """Address for its peers."""
         return f"127.0.0.1:{self.gossip_port}"

@@ -104,7 +104,7 @@ class DiffMeta(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     position: Annotated[int, Meta(ge=0, le=2**31 - 1)] | UnsetType = UNSET  # index in `sequence`
     # a JSON object as text, with the inline content at most 16 KiB
     metadata: Annotated[str, Meta(min_length=1, max_length=INLINE_BYTES)] | UnsetType = UNSET
-    user_id: Label | UnsetType = UNSET  # such a diff goes only to peers with the feature `users`
+    user_id: Label | UnsetType = UNSET
 
 
 class ContentRef(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -142,7 +142,7 @@ class DiffBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     content_ref: ContentRef | None = None
     meta: DiffMeta
     enc: Literal[0] = 0  # encryption of the content; 0 is none
-    # the memories that a cell replaces; nodes before 0.4 ignore them
+    # the memories that a cell replaces
     parents: Annotated[tuple[Id16, ...], Meta(max_length=MAX_CORRECTED)] = ()
     e0_milli: Annotated[int, Meta(ge=0, le=10**9)]  # energy of the walk, thousandths
     ttl_ms: Annotated[int, Meta(gt=0, le=86_400_000)]  # lifetime of the diff

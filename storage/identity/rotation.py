@@ -1,8 +1,8 @@
 """Rotation of project and node keys: a chain of records, each signed by the key that it replaces.
 
-Ids and pins derive from the first key, which nodes without the feature `roster` go on trusting. So
-a rotation does not replace the first key's signatures. It adds one by the newest key, without which
-an upgraded node accepts no access list of the project and no link from the node. No IO.
+Ids and pins derive from the first key, so a rotation does not replace the first key's signatures.
+It adds one by the newest key, without which a node accepts no access list of the project and no
+link from the node. No IO.
 """
 
 from __future__ import annotations

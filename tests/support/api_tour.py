@@ -361,7 +361,7 @@ async def _membership(ask: Tour) -> None:
     await ask(
         "POST /api/projects/{name}/holders", name="red", node_id=mesh.replica.node.node_id.hex()
     )
-    await ask("POST /api/projects/{name}/rotate-key", name="red", allow_outdated=True)
+    await ask("POST /api/projects/{name}/rotate-key", name="red")
     await ask("POST /api/node/rotate-key", refused=True)
     told = await ask(
         "POST /api/memory/remember", content="The tide turns", agent_id="ann", general=True

@@ -24,7 +24,6 @@ from erasure.offline.signed_json import Envelope
 from erasure.requests import EraseRequest
 from gossip.drivers.copies import content_fetch, copy_store
 from gossip.drivers.copies.inbound import Inbound, trusted_diff
-from gossip.wire.hello import FEATURES
 from gossip.wire.messages import WantContent
 from node.contexts.callers import fill
 from node.contexts.draft import ContextDraft
@@ -514,7 +513,6 @@ class History:
 
     async def _served(self, world: World, asker: World) -> set[MemoryId]:
         link: Any = SimpleNamespace(peer_id=asker.node.node_id, shared_projects=self.projects)
-        link.hello = SimpleNamespace(features=FEATURES)
         served = set()
         for one, note in self.notes.items():
             want = WantContent(one, records.content_digest(note.row.content.encode()), 0)

@@ -23,7 +23,6 @@ from gossip.wire.messages import (
     Cards,
     Copy,
     Deliver,
-    Hop,
     Message,
     OfficerStatus,
     OfficerTell,
@@ -39,9 +38,9 @@ from storage.identity.keyring import public_bytes
 from storage.model import AgentId, AgentProfile, Memory, ProjectId, Scope, ScopeKind
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode
+from tests.support.walk_copies import walking
 from tests.wire.wire_examples import EXAMPLES
 
-HOP = Hop(1_000, 1, 0, 0, 0, ())
 FLOOD = 70
 """More frames of one kind than a queue has room for, or a burst allows."""
 FLOOD_S = 0.2
@@ -182,7 +181,7 @@ class HostileMember:
         body = records.FenceBody(**{**fields, **changes})
         return records.sign_record(signer, records.DOMAIN_FENCE, body)
 
-    async def copy(self, signer: Ed25519PrivateKey, **changes: Any) -> Copy:
+    async def signed_diff(self, signer: Ed25519PrivateKey, **changes: Any) -> tuple[bytes, bytes]:
         """A diff of the liar's own text, with changes. The honest nodes are interested in it."""
         text = f"roses garden soil {self.stamp().hex()}"  # a random word moves the vector
         memory = await self.node.remember(self.agent, text)
@@ -192,7 +191,7 @@ class HostileMember:
         diff = records.decode_diff(body)
         given = {name: getattr(diff, name) for name in diff.__struct_fields__}
         raw = records.encode(records.DiffBody(**{**given, **changes}))
-        return Copy(raw, records.sign(signer, records.DOMAIN_DIFF, raw), HOP, False)
+        return raw, records.sign(signer, records.DOMAIN_DIFF, raw)
 
 
 async def plant_cards(liar: HostileMember) -> None:
@@ -205,8 +204,8 @@ async def plant_cards(liar: HostileMember) -> None:
         stolen = liar.card(victim_key, liar.key, liar.node.id, project)
         foreign = liar.card(public_bytes(liar.key), liar.key, liar.memory.origin_node, project)
         await liar.say(Cards((stolen, foreign, b"garbage")))
-    await liar.say(await liar.copy(liar.key, agent=liar.victim.id))
-    await liar.say(await liar.copy(liar.key, origin=liar.memory.origin_node))
+    await liar.say(walking(*await liar.signed_diff(liar.key, agent=liar.victim.id)))
+    await liar.say(walking(*await liar.signed_diff(liar.key, origin=liar.memory.origin_node)))
 
 
 async def plant_fences(liar: HostileMember) -> None:
@@ -220,7 +219,7 @@ async def plant_fences(liar: HostileMember) -> None:
             liar.fence(key, agent, key=None),
             liar.fence(key, project, projects=(project.id,)),
         )
-        await liar.say(Tombs(wires, 0))
+        await liar.say(Tombs(wires))
         await liar.say(*(Deliver(Topic.FENCE, b"x", len(wire), 0, wire) for wire in wires))
 
 
@@ -249,21 +248,20 @@ async def plant_revisions(liar: HostileMember) -> None:
     """Changes of the victim's memory: forged ones, and the version that the victim replaced."""
     victim = {"agent": liar.victim.id}
     for changes in ({}, victim, victim | {"origin": liar.memory.origin_node}):
-        forged = await liar.copy(liar.key, kind="revise", memory=liar.memory.id, **changes)
-        await liar.say(forged, structs.replace(forged, repair=True))
+        forged = await liar.signed_diff(liar.key, kind="revise", memory=liar.memory.id, **changes)
+        await liar.say(walking(*forged), Copy(*forged))
     (kept,) = await liar.node.rows(
         f"SELECT body, sig FROM diffs WHERE memory_id = {lit(liar.memory.id)}"
     )
-    old = Copy(kept["body"], kept["sig"], HOP, False)
-    newer = structs.replace(records.decode_diff(old.body), hlc=liar.stamp())
-    await liar.say(old, structs.replace(old, repair=True))
-    await liar.say(structs.replace(old, body=records.encode(newer)))
+    newer = structs.replace(records.decode_diff(kept["body"]), hlc=liar.stamp())
+    await liar.say(walking(*kept), Copy(*kept))
+    await liar.say(walking(records.encode(newer), kept["sig"]))
     withdrawals = [
         liar.withdrawal(liar.key, project=project, **changes)
         for project in liar.projects
         for changes in ({}, victim, victim | {"origin": liar.memory.origin_node})
     ]
-    await liar.say(Tombs(tuple(withdrawals), 0))
+    await liar.say(Tombs(tuple(withdrawals)))
 
 
 async def send_stale_lists(liar: HostileMember) -> None:

@@ -18,6 +18,7 @@ from typing import Any
 
 import pytest
 import trio
+from msgspec import structs
 
 from gossip import service
 from gossip.cores.profile import Profile
@@ -33,7 +34,6 @@ from gossip.settings import (
     OutboxSettings,
     RepairSettings,
 )
-from gossip.wire.hello import FEATURES
 from node.admin import restore
 from node.agents.projects import ProjectDirectory
 from node.memory.forget import forget
@@ -161,7 +161,7 @@ class MeshNode(Opened):
     settings: GossipSettings = FAST
     embedder: FakeEmbedder = field(default_factory=FakeEmbedder)
     skew: timedelta = timedelta()
-    features: tuple[str, ...] = FEATURES
+    hello: dict[str, Any] = field(default_factory=dict)  # fields that differ from the real ones
     counted: Counts = field(default_factory=Counts)
     warm: WarmDatabase | None = None
     """Open connections, which outlive a run and a test, since new ones are slow at first."""
@@ -263,7 +263,10 @@ class MeshNode(Opened):
             HotSettings(ceiling=5_000, index="graph"),
             self.wall,
         )
-        self.mesh.hellos.features = self.features
+        make_hello = self.mesh.links.make_hello
+        self.mesh.links.make_hello = lambda *given: structs.replace(
+            make_hello(*given), **self.hello
+        )
         await restore.quarantine_content(self.services)
         self.counted.follow(self.services)
         await self.services.workers.clock_reserve.extend()

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from gossip.cores import profile_format
 from gossip.cores.affinity import from_q8
-from gossip.cores.profile_format import ProfileBody, ProfileEntryBody
+from gossip.cores.profile_format import ProfileBody
 from storage.identity import clock, records
 from storage.identity.access_list import AclBody, AclNode
 from storage.identity.records import (
@@ -73,7 +73,10 @@ EXAMPLES: tuple[msgspec.Struct, ...] = (
     ProfileBody(
         node=ID,
         project=ID,
-        entries=(ProfileEntryBody(memory=ID, q=b"\x01\x02", bias_ppm=0),),
+        entries=((ID, b"\x01\x02", 0, ID),),
+        subscriptions=(),
+        keep_all_dim=0,
+        keeps_users=False,
         tau_ppm=1,
         model="m",
         version=STAMP,
@@ -122,16 +125,14 @@ def test_a_stamp_of_the_largest_clock_is_refused_wherever_it_is(example: msgspec
 
 @given(st.data())
 def test_a_profile_of_any_numbers_is_usable_or_refused(data: Any) -> None:
-    entry = st.builds(
-        ProfileEntryBody,
-        memory=st.just(ID),
-        q=st.binary(max_size=4),
-        bias_ppm=st.integers(-(2**63), 2**63),
-    )
+    entry = st.tuples(st.just(ID), st.binary(max_size=4), st.integers(-(2**63), 2**63), st.none())
     body = ProfileBody(
         node=ID,
         project=ID,
         entries=tuple(data.draw(st.lists(entry, max_size=3))),
+        subscriptions=(),
+        keep_all_dim=0,
+        keeps_users=False,
         tau_ppm=data.draw(st.integers(-(2**63), 2**63)),
         model="m",
         version=data.draw(st.binary(min_size=8, max_size=8)),

@@ -22,17 +22,19 @@ from gossip.wire.codec import (
 )
 from gossip.wire.field_limits import MAX_FRAME
 from gossip.wire.messages import (
+    Branch,
     Bye,
     Cards,
     Content,
+    Copies,
     Copy,
     Deliver,
     Fetch,
-    Hop,
-    Page,
+    PageSince,
     Ping,
     Tombs,
     Topic,
+    WalkCopy,
 )
 from tests.wire.wire_examples import DIGEST, EXAMPLES, NODE, NONCE, PROJECT, SIGNATURE
 
@@ -87,19 +89,23 @@ def test_well_formed_msgpack_of_any_shape_is_a_message_or_a_wire_error(tag, fiel
 
 @given(
     st.builds(
-        Copy,
+        lambda *fields: Copies((WalkCopy(*fields),)),
         st.binary(min_size=1, max_size=200),
         st.binary(min_size=64, max_size=64),
         st.builds(
-            Hop,
+            Branch,
             st.integers(0, 10**9),
             st.integers(0, 255),
             st.integers(0, 2**47 - 1),
             st.integers(0, 255),
             st.integers(-1_000_000, 1_000_000),
             st.lists(st.binary(min_size=4, max_size=4), max_size=32).map(tuple),
+            st.binary(min_size=4, max_size=4),
+            st.binary(max_size=125),
+            st.binary(max_size=125),
+            st.integers(0, 10**9),
+            st.booleans(),
         ),
-        st.booleans(),
     )
 )
 def test_copy_comes_back_equal(message):
@@ -188,7 +194,7 @@ def test_error_text_names_the_place_and_not_the_value():
 
 
 def test_repr_of_a_message_shows_no_value():
-    assert repr(Copy(b"secret", SIGNATURE, Hop(1, 1, 1, 1, 1, ()), False)) == "<Copy>"
+    assert repr(Copy(b"secret", SIGNATURE)) == "<Copy>"
 
 
 @pytest.mark.parametrize(
@@ -199,9 +205,9 @@ def test_repr_of_a_message_shows_no_value():
         Bye("x" * 65),
         Bye("\ud800"),
         Fetch((DIGEST,) * 65),
-        Copy(b"body", b"short", Hop(1, 1, 1, 1, 1, ()), False),
+        Copy(b"body", b"short"),
         Cards((b"x" * 2048,) * 40),
-        Tombs((b"x" * 4096,) * 20, 1),
+        Tombs((b"x" * 4096,) * 20),
     ],
 )
 def test_a_message_that_the_peer_would_refuse_is_not_encoded(message):
@@ -215,7 +221,7 @@ def test_records_are_split_into_pages_that_fit_a_frame(size, limit):
     pages = paginate(records, limit)
     assert [record for page in pages for record in page] == records
     assert max(map(len, pages)) <= limit
-    assert all(encode(Tombs(page, 1)) for page in pages)
+    assert all(encode(Tombs(page)) for page in pages)
 
 
 def test_no_records_make_no_page():
@@ -224,9 +230,11 @@ def test_no_records_make_no_page():
 
 def test_the_largest_messages_fit_a_frame():
     largest = (
-        Copy(b"x" * 40 * 1024, SIGNATURE, Hop(1, 1, 1, 1, 1, (b"abcd",) * 32), True),
+        Copy(b"x" * 40 * 1024, SIGNATURE),
         Content(DIGEST, 1024 * 1024, 0, b"x" * 48 * 1024),
         Deliver(Topic.NOTICE, b"s" * 64, 1024 * 1024, 0, b"x" * 48 * 1024),
-        Page(PROJECT, (DIGEST,) * 1024, ((DIGEST, NODE),) * 512, b"n" * 40, False),
+        PageSince(
+            PROJECT, 0, (DIGEST,) * 512, bytes(24) * 512, ((DIGEST, NODE),) * 512, 1, False, False
+        ),
     )
     assert [decode(encode(message)) for message in largest] == list(largest)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from gossip.wire.messages import (
     Accepted,
-    Ack,
     Acks,
     AckStatus,
     Acl,
@@ -12,7 +11,6 @@ from gossip.wire.messages import (
     AclPage,
     AclPull,
     Ask,
-    AskInWords,
     Branch,
     Busy,
     Bye,
@@ -36,7 +34,6 @@ from gossip.wire.messages import (
     ForwardedProfile,
     Hello,
     Holdings,
-    Hop,
     Keep,
     KeyHandover,
     LinkState,
@@ -47,8 +44,6 @@ from gossip.wire.messages import (
     OfficerRequest,
     OfficerStatus,
     OfficerTell,
-    Page,
-    PageOfVersions,
     PageSince,
     Ping,
     Pong,
@@ -59,14 +54,12 @@ from gossip.wire.messages import (
     ProfilePull,
     ProfileVersions,
     ProjectKeys,
-    Pull,
     PullSince,
     Removed,
     RotatedKey,
     SelectionAsk,
     SubjectAsk,
     Tell,
-    TellInContext,
     TellStatus,
     TombFetch,
     TombIds,
@@ -76,7 +69,6 @@ from gossip.wire.messages import (
     TombRecords,
     Tombs,
     TombsAck,
-    TombSynced,
     TombWalk,
     Topic,
     UserAsk,
@@ -96,19 +88,16 @@ SHORT = b"short id"
 
 EXAMPLES: dict[str, Message] = {
     "hello": Hello(
-        2, ("tomb-gate",), NODE, "mesh", NONCE, ((PROJECT, 3, DIGEST),), ("m2v",), False
+        3, "0.10.0", MEMORY, NODE, "mesh", NONCE, ((PROJECT, 3, DIGEST),), ("m2v",), False, False
     ),
     "accepted": Accepted(NONCE),
     "bye": Bye("mesh_id"),
     "busy": Busy(250),
     "ping": Ping(1),
-    "pong": Pong(1, 1_785_542_400_000, False),
+    "pong": Pong(1, 1_785_542_400_000),
     "link_state": LinkState(LinkUse.NEAR, False),
     "presences": Presences((Presence(NODE, 1_785_542_400_000, (b"abcd",), SIGNATURE, True),)),
-    "copy": Copy(b"body", SIGNATURE, Hop(15_000, 1, 20, 0, 640_000, (b"abcd",)), False),
-    "copy_repair": Copy(b"body", SIGNATURE, Hop(0, 0, 0, 0, -1, ()), True),
-    "ack": Ack(DIGEST, AckStatus.REFUSED, "signature", NONCE),
-    "ack_received": Ack(DIGEST, AckStatus.RECEIVED, "", NONCE),
+    "copy": Copy(b"body", SIGNATURE),
     "want_content": WantContent(MEMORY, DIGEST, 49_152),
     "content": Content(DIGEST, 9, 4, b"chunk"),
     "content_not_held": Content(DIGEST, 0, 0, b""),
@@ -123,10 +112,9 @@ EXAMPLES: dict[str, Message] = {
     ),
     "keep": Keep(b"body", bytes(64)),
     "acks": Acks(((DIGEST, AckStatus.STORED, ""), (OTHER, AckStatus.REFUSED, "acl")), NONCE),
-    "tombs": Tombs((b"record one", b"record two"), 12),
-    "tombs_ack": TombsAck(12, (DIGEST,), ((OTHER, "signature"),), NONCE),
+    "tombs": Tombs((b"record one", b"record two")),
+    "tombs_ack": TombsAck((DIGEST,), ((OTHER, "signature"),), NONCE),
     "tomb_pull": TombPull(PROJECT, 4, 3),
-    "tomb_synced": TombSynced(PROJECT, 12, True),
     "tomb_ids": TombIds(PROJECT, 4, (MEMORY,), 12, True, False),
     "tomb_fetch": TombFetch(1, (MEMORY,)),
     "tomb_records": TombRecords(1, (b"record one",), True),
@@ -156,14 +144,11 @@ EXAMPLES: dict[str, Message] = {
     "key_handover": KeyHandover(PROJECT, DIGEST, OTHER),
     "removed": Removed(PROJECT),
     "rotated_key": RotatedKey((b"rotation",), SIGNATURE),
-    "pull": Pull(PROJECT, 7, b"", False),
-    "page": Page(PROJECT, (DIGEST,), ((OTHER, MEMORY),), b"next", False),
     "fetch": Fetch((DIGEST, OTHER)),
     "fetch_done": FetchDone(1, (OTHER,)),
-    "pull_since": PullSince(PROJECT, 7, 4, False),
-    "page_since": PageSince(PROJECT, 4, (DIGEST,), ((OTHER, MEMORY),), 12, True, False),
-    "page_of_versions": PageOfVersions(
-        PROJECT, 4, (DIGEST,), (), 12, True, False, MEMORY + bytes(8)
+    "pull_since": PullSince(PROJECT, 7, 4),
+    "page_since": PageSince(
+        PROJECT, 4, (DIGEST,), MEMORY + bytes(8), ((OTHER, MEMORY),), 12, True, False
     ),
     "position": Position(PROJECT, 5_000, 6_000, 1_000, False),
     "compare": Compare(1, PROJECT, False, b"", ((MEMORY, DIGEST[:16]),)),
@@ -176,12 +161,9 @@ EXAMPLES: dict[str, Message] = {
     "ask": Ask(
         NONCE, PROJECT, "m2v", b"f16!", (("deploys", "deploy"),), (("type", "fact"),), 10, 250
     ),
-    "tell": Tell(NONCE, TellStatus.OK, (WireHit(b"body", SIGNATURE, b""),), 2),
-    "ask_in_words": AskInWords(
+    "tell": Tell(NONCE, TellStatus.OK, (WireHit(b"body", SIGNATURE, b"", bytes(range(8))),), 2),
+    "ask_in_words": Ask(
         NONCE, PROJECT, "m2v", b"f16!", (("ann",),), (), 10, 250, "Ann today?", 1_700_000, -3_600
-    ),
-    "tell_in_context": TellInContext(
-        NONCE, TellStatus.OK, (WireHit(b"body", SIGNATURE, b""),), 0, (bytes(range(8)),)
     ),
     "tell_busy": Tell(NONCE, TellStatus.BUSY, (), 0),
     "subject_ask": SubjectAsk(

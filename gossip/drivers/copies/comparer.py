@@ -15,7 +15,6 @@ from gossip.drivers.links.channel import PeerChannel, UnexpectedMessage
 from gossip.drivers.links.pending_replies import PendingReplies
 from gossip.drivers.links.transfers import Transfers
 from gossip.replica import Replica
-from gossip.wire.hello import KNOWS_USERS
 from gossip.wire.messages import Busy, Compare, Compared, Holdings, Offers
 from storage.model import MemoryId, ProjectId
 from storage.rows.mesh import held_versions
@@ -53,13 +52,11 @@ class Comparer:
 
     async def run(self, project: ProjectId, state: Comparisons, progress: Progress) -> None:
         """Go on to the end of a comparison. Raises Postponed and trio.TooSlowError."""
-        hellos = self._channel.own, self._channel.hello
-        with_users = all(KNOWS_USERS in each.features for each in hellos)
         self._turn_ends_ms = self._replica.mono_ms() + TURN_MS
         while True:
             while progress.after != LAST_ID:
                 await self._compare_page(project, state, progress)
-            if progress.of_users or not with_users:
+            if progress.of_users:
                 return
             progress.of_users = True
             progress.after = b""

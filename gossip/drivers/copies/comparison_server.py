@@ -20,7 +20,6 @@ from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.members.card_exchange import CardExchange
 from gossip.replica import Replica
 from gossip.wire.field_limits import OFFERS_PER_PAGE
-from gossip.wire.hello import KNOWS_USERS
 from gossip.wire.messages import Busy, Compare, Compared, Holdings, Offers
 from storage.model import MemoryId, ProjectId
 from storage.rows.memory import memories
@@ -58,8 +57,6 @@ class ComparisonServer:
         if isinstance(request, Holdings) and request.profile_version > (
             profile.version if profile else 0
         ):
-            return False
-        if request.of_users and KNOWS_USERS not in self._channel.hello.features:
             return False
         is_shared = project in self._channel.shared_projects
         return is_shared and replica.quarantines.may_send_to(project, self._peer)

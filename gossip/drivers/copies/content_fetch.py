@@ -19,7 +19,6 @@ from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.pending_replies import PendingReplies
 from gossip.replica import Replica
 from gossip.wire.field_limits import MAX_CHUNK
-from gossip.wire.hello import KNOWS_USERS
 from gossip.wire.messages import Content, WantContent
 from storage.errors import ScopeErased, Tombstoned
 from storage.identity import records
@@ -112,8 +111,6 @@ async def _content(
     row = rows[0]
     project: ProjectId | None = row.project_id
     if project is None or project not in channel.shared_projects:
-        return None
-    if row.user_id is not None and KNOWS_USERS not in channel.hello.features:
         return None
     content = row.content.encode("utf-8")
     # A quarantine stops content while a node may have missed deletions.

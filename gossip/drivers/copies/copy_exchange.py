@@ -30,8 +30,7 @@ from gossip.drivers.links.send_queue import SendQueue
 from gossip.drivers.members.card_exchange import CardExchange
 from gossip.replica import Replica
 from gossip.wire.field_limits import IDS_PER_FETCH
-from gossip.wire.hello import reads_full_profiles, takes_batches
-from gossip.wire.messages import Ack, Acks, AckStatus, Branch, Cards, Copies, Copy, Hop, Keep
+from gossip.wire.messages import Acks, AckStatus, Branch, Cards, Copies, Copy, Keep
 from storage.identity import records
 from storage.local_node import Notifier
 from storage.rows.mesh import diffs
@@ -48,7 +47,7 @@ class _Read(msgspec.Struct, frozen=True):
     diff_id: bytes
     body: bytes
     sig: bytes
-    hop: Hop
+    hop: Branch
     read_ms: int  # monotonic
 
 
@@ -89,22 +88,13 @@ class CopyExchange:
         self._inbox_changed = Notifier()
         self._is_collecting = False
 
-    async def take(
-        self, message: Copy | Copies | Keep | Ack | Acks, is_admitted: bool, nursery: trio.Nursery
-    ) -> None:
-        """Handle a message for the link's reader; `is_admitted` if it is within the peer's rate."""
+    async def take(self, message: Copy | Copies | Keep | Acks) -> None:
+        """Handle a message for the link's reader."""
         match message:
             case Copies():
                 await self._take_batch(message)
-            case Copy(repair=True) | Keep():
+            case Copy() | Keep():
                 await self._take_repaired(message)
-            case Copy():
-                read = self._read(message.body, message.sig, message.hop)
-                await self._receive([read], nursery, is_admitted=is_admitted)
-            case Ack():
-                await self._take_acks(
-                    [(message.diff_id, message.status, message.reason)], message.nonce
-                )
             case Acks():
                 await self._take_acks(message.acks, message.nonce)
 
@@ -130,13 +120,13 @@ class CopyExchange:
                 if self._replica.grade(self._peer) is PeerGrade.DISCONNECT:
                     await self._channel.aclose("low_score")
 
-    def _read(self, body: bytes, sig: bytes, hop: Hop) -> _Read:
+    def _read(self, body: bytes, sig: bytes, hop: Branch) -> _Read:
         diff_id = records.record_id(records.DOMAIN_DIFF, body)
         return _Read(diff_id, body, sig, hop, self._replica.mono_ms())
 
     async def _take_batch(self, message: Copies) -> None:
         batch = [self._read(copy.body, copy.sig, copy.branch) for copy in message.copies]
-        self._answer([SendAck(self._peer, one.diff_id, AckStatus.RECEIVED) for one in batch], batch)
+        self._answer([SendAck(self._peer, one.diff_id, AckStatus.RECEIVED) for one in batch])
         for read, copy in zip(batch, message.copies, strict=True):
             (self._bursts if copy.branch.bulk else self._singles).append(read)
         if self._bursts:
@@ -149,20 +139,16 @@ class CopyExchange:
         while len(self._singles) + len(self._bursts) + len(self._repaired) > INBOX:
             await self._inbox_changed.event.wait()
 
-    async def _receive(
-        self, batch: Sequence[_Read], nursery: trio.Nursery, *, is_admitted: bool = True
-    ) -> None:
+    async def _receive(self, batch: Sequence[_Read], nursery: trio.Nursery) -> None:
         peer = self._peer
         arrivals: list[Arrival] = []
         refused: list[SendAck] = []
         for place, read in enumerate(batch, 1):
             try:
-                inbound = self._verify(read.body, read.sig, is_admitted=is_admitted)
+                inbound = self._verify(read.body, read.sig)
             except CopyRefused as error:
                 refused += self._walks.refuse(peer, read.diff_id, read.hop, error.refusal)
             else:
-                if not isinstance(read.hop, Branch):  # a batch was answered when it was read
-                    self._answer([SendAck(peer, read.diff_id, AckStatus.RECEIVED)], batch)
                 content = inbound.record.content
                 if content is None and await repair.wants(self._replica, inbound):
                     nursery.start_soon(self._receive_long, read, inbound)
@@ -170,15 +156,13 @@ class CopyExchange:
                     arrivals.append(Arrival(inbound, read.hop, read.read_ms, content))
             if place % VERIFIED_AT_ONCE == 0:
                 await self._replica.node.foreground.give_way()
-        self._answer(refused, batch)
+        self._answer(refused)
         await self._store(arrivals, batch)
 
-    def _verify(
-        self, body: bytes, sig: bytes, *, is_admitted: bool = True, asked: bool = False
-    ) -> Inbound:
+    def _verify(self, body: bytes, sig: bytes, *, asked: bool = False) -> Inbound:
         """Raises CopyRefused."""
         is_barred = self._replica.grade(self._peer) in (PeerGrade.REPAIR_ONLY, PeerGrade.DISCONNECT)
-        if not asked and (is_barred or not is_admitted):
+        if is_barred and not asked:
             raise CopyRefused(Refusal.RATE)
         inbound = verify_copy(self._replica, body, sig, self._peer, any_model=asked)
         if inbound.record.content is None and self._content.is_full:
@@ -189,7 +173,7 @@ class CopyExchange:
         content = await self._fetch(inbound)
         if isinstance(content, Refusal):
             refused = self._walks.refuse(self._peer, read.diff_id, read.hop, content)
-            self._answer(refused, [read])
+            self._answer(refused)
         else:
             await self._store([Arrival(inbound, read.hop, read.read_ms, content)], [read])
 
@@ -203,8 +187,8 @@ class CopyExchange:
 
     async def _store(self, arrivals: Sequence[Arrival], batch: Sequence[_Read]) -> None:
         acks, stored = await retry_if_busy(self._walks.receive, self._peer, arrivals)
-        self._answer(acks, batch)
-        if isinstance(hop := batch[0].hop, Branch) and hop.bulk:
+        self._answer(acks)
+        if batch[0].hop.bulk:
             versions = [(each.inbound.record.agent, each.inbound.hlc) for each in arrivals]
             # Repeated copies are no progress, or a peer could hold back repair with them.
             self._walks.bursts.note(self._replica.mono_ms(), versions if stored else ())
@@ -214,14 +198,9 @@ class CopyExchange:
                 self._replica.scores.of(self._peer, mono).charge_wasted(wasted, mono) / 1_000
             )
 
-    def _answer(self, acks: Sequence[SendAck], batch: Sequence[_Read]) -> None:
-        """Send acks in the form in which their copies came."""
-        items = tuple((ack.diff_id, ack.status, ack.reason) for ack in acks)
-        if items and isinstance(batch[0].hop, Branch):
+    def _answer(self, acks: Sequence[SendAck]) -> None:
+        if items := tuple((ack.diff_id, ack.status, ack.reason) for ack in acks):
             self._messages.post(Acks(items, self._channel.peer_nonce))
-        else:
-            for item in items:
-                self._messages.post(Ack(*item, self._channel.peer_nonce))
 
     # Repair, new versions for holders, and second copies
 
@@ -253,7 +232,7 @@ class CopyExchange:
             return None
         record = inbound.record
         must_keep = self._must_keep(copy, inbound, asked=asked)
-        if not (asked or must_keep or record.kind == repair.REVISE):
+        if not (must_keep or record.kind == repair.REVISE):
             self._replica.hooks.count("refused_total", "unasked")
         elif repair.is_too_old(self._replica, self._channel, inbound, asked=asked):
             self._refuse_repaired(diff_id, Refusal.EXPIRED_CLOCK)
@@ -280,10 +259,10 @@ class CopyExchange:
     def _must_keep(self, copy: Copy | Keep, inbound: Inbound, *, asked: bool) -> bool:
         """Whether to store a copy without consulting this node's profile.
 
-        A peer that reads full profiles has chosen by its row, which can say more than the diff. A
-        copy that it has offered would count as missing for good if it were declined.
+        The peer has chosen an offered copy by its row, which can say more than the diff. Such a
+        copy would count as missing for good if it were declined.
         """
-        if asked and reads_full_profiles(self._channel.own, self._channel.hello):
+        if asked:
             return True
         may_hold = self._replica.settings.keep_users or not inbound.traits.of_user
         return isinstance(copy, Keep) and inbound.record.origin == self._peer and may_hold
@@ -302,25 +281,17 @@ class CopyExchange:
         outcomes = await retry_if_busy(repair.store_copies, self._replica, self._peer, batch)
         acks = []
         for (status, reason), each in zip(outcomes, batch, strict=True):
-            # Earlier releases list all memories of end users for a node that keeps everything.
-            is_declined = status is AckStatus.RELAYED and each.inbound.traits.of_user
-            kept = status in (AckStatus.STORED, AckStatus.DUP) or is_declined
+            kept = status in (AckStatus.STORED, AckStatus.DUP)
             self._fetching.settle(each.inbound.diff_id, kept)
-            acks.append((each.inbound.diff_id, status, reason))
-        nonce = self._channel.peer_nonce
-        if len(acks) > 1 and takes_batches(self._channel.own, self._channel.hello):
-            self._messages.post(Acks(tuple(acks), nonce))
-        else:
-            for ack in acks:
-                self._messages.post(Ack(*ack, nonce))
+            acks.append(SendAck(self._peer, each.inbound.diff_id, status, reason))
+        self._answer(acks)
 
     def _refuse_repaired(self, diff_id: bytes, refusal: Refusal) -> None:
         self._replica.hooks.count("refused_total", refusal.value)
         if refusal in PENALTIES:
             self._replica.record(self._peer, PENALTIES[refusal])
         self._fetching.settle(diff_id, kept=False)
-        nonce = self._channel.peer_nonce
-        self._messages.post(Ack(diff_id, AckStatus.REFUSED, refusal.value, nonce))
+        self._answer([SendAck(self._peer, diff_id, AckStatus.REFUSED, refusal.value)])
 
     # Acks
 

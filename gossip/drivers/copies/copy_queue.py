@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 import msgspec
 
 from gossip.cores.lanes import Lanes
-from gossip.cores.limits import TokenBucket
 from gossip.cores.walk_events import SendCopy
 from storage.local_node import Notifier
 from storage.model import AgentId, Hlc
@@ -36,7 +35,6 @@ class CopyQueue:
     singles: Lanes[AgentId, QueuedCopy] = field(default_factory=Lanes)
     bursts: Lanes[AgentId, QueuedCopy] = field(default_factory=Lanes)
     changed: Notifier = field(default_factory=Notifier)
-    pace: TokenBucket | None = None  # for a peer that refuses copies above a rate
     unlinked_ms: int | None = None  # since when copies have waited without a link
 
     def __len__(self) -> int:

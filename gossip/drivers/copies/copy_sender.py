@@ -25,7 +25,6 @@ from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.send_queue import SendQueue
 from gossip.wire.codec import PAGE_BYTES, paginate
 from gossip.wire.field_limits import CARDS_PER_PAGE, COPIES_PER_FRAME
-from gossip.wire.hello import KNOWS_USERS
 from gossip.wire.messages import Cards, Copies, WalkCopy
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
@@ -86,24 +85,19 @@ class CopySender:
             self._walks.link_ended(self._peer, [send for send, _ in self._unanswered.values()])
 
     def _take(self, mono_ms: int) -> list[QueuedCopy]:
+        """The next copies for which the window has room."""
         if 0 < len(self._queue) < SMALL_BATCH and not self._small_batches.available(mono_ms):
             return []
-        batch = self._take_within(WINDOW, COPIES_PER_FRAME, mono_ms)
-        if 0 < len(batch) < SMALL_BATCH:
-            self._small_batches.take(1, mono_ms)
-        return batch
-
-    def _take_within(self, window: int, limit: int, mono_ms: int) -> list[QueuedCopy]:
-        """Up to `limit` copies for which the window has room."""
-        queue = self._queue
-        if len(self._unanswered) >= window:
+        if len(self._unanswered) >= WINDOW:
             late = mono_ms - ANSWER_MS
             self._unanswered = {
                 key: (send, at) for key, (send, at) in self._unanswered.items() if at > late
             }
-        room = window - len(self._unanswered)
-        batch = queue.singles.take(min(limit, room + window))
-        batch += queue.bursts.take(min(limit, room) - len(batch))
+        room = WINDOW - len(self._unanswered)
+        batch = self._queue.singles.take(min(COPIES_PER_FRAME, room + WINDOW))
+        batch += self._queue.bursts.take(min(COPIES_PER_FRAME, room) - len(batch))
+        if 0 < len(batch) < SMALL_BATCH:
+            self._small_batches.take(1, mono_ms)
         return batch
 
     async def _send(self, batch: Sequence[QueuedCopy]) -> None:
@@ -123,10 +117,7 @@ class CopySender:
             replica.hooks.count("send_failed_total", "gone", len(gone))
             walks.give_up(peer, gone)
             self.answered(gone)
-        await self._write([*copies.values()])
-
-    async def _write(self, copies: Sequence[WalkCopy]) -> None:
-        for frame in _frames(copies):
+        for frame in _frames([*copies.values()]):
             await self._channel.send(Copies(frame))
 
     async def _send_cards(self, batch: Sequence[QueuedCopy]) -> None:
@@ -153,13 +144,11 @@ class CopySender:
         projects = {
             project
             for project in channel.shared_projects
-            if replica.quarantines.may_send_to(project, self._peer) and not channel.tombstones_only
+            if replica.quarantines.may_send_to(project, self._peer)
         }
         copies = {}
         for queued, diff in self._cached(batch):  # again: an erasure may have emptied the cache
             if diff.diff_id in deleted or diff.project_id not in projects:
-                continue
-            if diff.user_id is not None and KNOWS_USERS not in channel.hello.features:
                 continue
             if self._has_lost_interest(queued, diff):
                 continue
@@ -179,11 +168,7 @@ class CopySender:
         if profile is None or profile.version == queued.profile_version:
             return False
         inbound = trusted_diff(diff.body, diff.sig)
-        return not self._will_forward(queued) and not profile.wants(inbound.q, inbound.traits)
-
-    def _will_forward(self, queued: QueuedCopy) -> bool:
-        """Whether the peer is to pass a copy on to others."""
-        return not is_leaf(queued.send.hop)
+        return is_leaf(queued.send.hop) and not profile.wants(inbound.q, inbound.traits)
 
 
 async def _deleted(tx: Tx, cached: Sequence[RelayedDiff]) -> set[bytes]:

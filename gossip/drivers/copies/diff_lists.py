@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 
 from gossip.cores import comparison
 from gossip.cores.affinity import quantise_stored
@@ -17,13 +16,11 @@ from gossip.cores.traits import Traits
 from gossip.drivers.interests.wanted import Offer, wanted_by
 from gossip.drivers.links.channel import PeerChannel
 from gossip.replica import Replica
-from gossip.wire.hello import EMBEDS_COPIES, KNOWS_USERS, compares
-from gossip.wire.messages import Busy, PageOfVersions, PageSince, Pull, PullSince
+from gossip.wire.messages import Busy, PageSince, PullSince
 from storage.identity import clock
 from storage.model import Hlc, MemoryId
 from storage.postgres.cached_read import CachedRead
 from storage.rows.mesh import repair
-from storage.rows.mesh.diffs import DiffSummary
 from storage.rows.mesh.repair import NumberedDiff
 
 PAGE_IDS = 512
@@ -37,9 +34,6 @@ RETRY_MS = 1_000
 FLIGHT_MS = 30_000
 """Age from which a diff is listed even if its walk has not reached the peer."""
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
-MAX_HLC = 2**63 - 1  # highest hybrid logical clock timestamp
-
-Row = TypeVar("Row", DiffSummary, NumberedDiff)
 
 
 def fresh_since(replica: Replica) -> Hlc:
@@ -54,19 +48,14 @@ class DiffLists:
         self._replica = replica
         self._newest = CachedRead(replica.db, repair.last_diffs, "diffs", "members")
 
-    async def serve(
-        self, channel: PeerChannel, request: PullSince, kept_since: Hlc = MAX_HLC
-    ) -> PageSince | Busy:
-        """The next ids of diffs that match the peer's profile, at most 512.
-
-        The expired diffs of copies are listed from the version `kept_since` on.
-        """
-        profile = self.profile_for(channel, request)
+    async def serve(self, channel: PeerChannel, request: PullSince) -> PageSince | Busy:
+        """The next ids of diffs that match the peer's profile, at most 512."""
+        profile = self._profile_for(channel, request)
         if profile is None:
             return Busy(RETRY_MS)  # an empty page would mean that nothing is missing
-        return await self._list_since(channel, request, profile, kept_since)
+        return await self._list_since(channel, request, profile)
 
-    def profile_for(self, channel: PeerChannel, request: Pull | PullSince) -> Profile | None:
+    def _profile_for(self, channel: PeerChannel, request: PullSince) -> Profile | None:
         """The profile that a pull names; None in quarantine, or if that version is unknown."""
         peer = channel.peer_id
         project = request.project
@@ -79,14 +68,14 @@ class DiffLists:
         )
 
     async def _list_since(
-        self, channel: PeerChannel, request: PullSince, profile: Profile, kept_since: Hlc
+        self, channel: PeerChannel, request: PullSince, profile: Profile
     ) -> PageSince:
         project = request.project
         upto = request.after_seq
         top, issued = (await self._newest.get()).get(project, (0, upto))
         listing = Listing(self._replica, profile)
         if upto > issued:  # this database went back in time
-            return PageSince(project, upto, (), (), 0, True, False)
+            return listing.page(request, upto_seq=0, is_last=True)
         if upto < top:  # writers may hold numbers below `top`
             await self._replica.db.changes.wait_for_writers("diffs")
         read = partial(
@@ -96,10 +85,7 @@ class DiffLists:
             node_id=self._replica.node.node_id,
             peer_id=channel.peer_id,
             fresh_hlc=fresh_since(self._replica),
-            kept_since=kept_since,
-            now=self._replica.node.wall(),
-            with_users=KNOWS_USERS in channel.hello.features,
-            model=profile.model if EMBEDS_COPIES in channel.hello.features else None,
+            model=profile.model,
         )
         for _ in range(SCANS_PER_PAGE):
             if upto >= top or listing.is_full:
@@ -110,12 +96,7 @@ class DiffLists:
                 upto = last.seq
             else:
                 upto = rows[-1].seq if len(rows) == SCAN_PAGE else top
-        ids = tuple(listing.wanted)
-        revised = tuple(listing.revised)
-        fields = project, request.after_seq, ids, revised, upto, upto >= top, listing.withheld
-        if ids and compares(channel.own, channel.hello):
-            return PageOfVersions(*fields, comparison.pack(listing.wanted.values()))
-        return PageSince(*fields)
+        return listing.page(request, upto, is_last=upto >= top)
 
 
 def _in_model(row: NumberedDiff, model: str) -> NumberedDiff:
@@ -140,12 +121,25 @@ class Listing:
     def is_full(self) -> bool:
         return len(self.wanted) + len(self.revised) >= PAGE_IDS
 
-    async def fill(self, rows: Sequence[Row]) -> Row | None:
+    def page(self, request: PullSince, upto_seq: int, *, is_last: bool) -> PageSince:
+        """The answer to a pull, once the diffs up to `upto_seq` have been looked at."""
+        return PageSince(
+            project=request.project,
+            after_seq=request.after_seq,
+            ids=tuple(self.wanted),
+            versions=comparison.pack(self.wanted.values()),
+            revised=tuple(self.revised),
+            upto_seq=upto_seq,
+            last=is_last,
+            withheld=self.withheld,
+        )
+
+    async def fill(self, rows: Sequence[NumberedDiff]) -> NumberedDiff | None:
         """Add rows; returns the one that filled the page, if any."""
         rows = [row for row in rows if row.model == self.profile.model]
         matching = await wanted_by(self.replica, self.profile, [*map(_offer, rows)])
         for row, matches in zip(rows, matching, strict=True):
-            if matches and isinstance(row, NumberedDiff) and row.is_in_flight:
+            if matches and row.is_in_flight:
                 self.withheld = True
             elif matches:
                 self.wanted[row.diff_id] = row.memory_id, row.hlc
@@ -156,6 +150,5 @@ class Listing:
         return None
 
 
-def _offer(row: DiffSummary | NumberedDiff) -> Offer:
-    is_binding = isinstance(row, NumberedDiff) and row.is_binding
-    return Offer(row.memory_id, row.q8, Traits(row.of_user, is_binding, row.hlc))
+def _offer(row: NumberedDiff) -> Offer:
+    return Offer(row.memory_id, row.q8, Traits(row.of_user, row.is_binding, row.hlc))

@@ -4,8 +4,6 @@ A node numbers the diffs that it stores, and a peer asks for those after its sav
 nothing while nothing changes. The mark holds for one set of interests; when they change, the peer
 starts over. Diffs expire, and a mark says nothing about what either node has lost since. So a
 comparison follows the pull after a start, an absence or a change of interests, and about daily.
-
-A peer without the feature `compare` gets a `full` pull in place of each comparison.
 """
 
 from __future__ import annotations
@@ -32,8 +30,7 @@ from gossip.drivers.links.transfers import Transfers
 from gossip.members import Members
 from gossip.replica import Replica
 from gossip.wire.field_limits import IDS_PER_FETCH
-from gossip.wire.hello import KNOWS_USERS, compares
-from gossip.wire.messages import Busy, Page, PageOfVersions, PageSince, PullSince
+from gossip.wire.messages import Busy, PageSince, PullSince
 from storage.model import NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows.memory import memories
@@ -73,7 +70,7 @@ class Exchange:
     has_backlog: bool = (
         False  # an unfinished pull has found more missing diffs than one fetch takes
     )
-    is_comparable: bool = False  # the peer has the feature `compare` and this node's model
+    is_comparable: bool = False  # the peer has this node's model
     cursor: DiffCursor = field(default_factory=DiffCursor)
     comparisons: Comparisons = field(default_factory=Comparisons)
     pulling: trio.Lock = field(default_factory=trio.Lock)  # two links may overlap
@@ -159,7 +156,7 @@ class DiffPuller:
         channel: PeerChannel,
         fetch: Callable[[Sequence[bytes]], Awaitable[int]],
     ) -> None:
-        self.pages = PendingReplies[Page | PageSince | Busy]()
+        self.pages = PendingReplies[PageSince | Busy]()
         self.comparer = Comparer(shared.replica, shared.transfers, channel, fetch)
         self._shared = shared
         self._replica = shared.replica
@@ -174,14 +171,14 @@ class DiffPuller:
         """
         channel = self._channel
         exchange = self._shared.exchanges[channel.peer_id, project]
-        if channel.tombstones_only or self._replica.model[:64] not in channel.hello.models:
+        if self._replica.model[:64] not in channel.hello.models:
             exchange.is_comparable = exchange.has_backlog = False
             exchange.comparisons = Comparisons(is_checked=True)
             return None
         if self._shared.bursts.pauses_repair(self._replica.mono_ms()):
             return Pulled(again_ms=GAP_MS)
-        if exchange.is_comparable != compares(channel.own, channel.hello):  # as after an upgrade
-            exchange.is_comparable = not exchange.is_comparable
+        if not exchange.is_comparable:  # the first pull, or the first since the models agree
+            exchange.is_comparable = True
             exchange.doubt()
         if project not in self._started:
             self._started.add(project)
@@ -204,16 +201,15 @@ class DiffPuller:
 
         pulled = Pulled()
         if profile is not None and mark is not None:
-            full = is_due and not exchange.is_comparable
             with self.pages.expecting():
-                pulled = await self._pull_since(profile, exchange, mark, full=full)
+                pulled = await self._pull_since(profile, exchange, mark)
         if pulled.retry_ms is not None:
             return pulled
         exchange.pulled_ms = wall_ms
         comparisons.is_fetching |= exchange.has_backlog and is_due
         exchange.has_backlog = False
 
-        if is_due and exchange.is_comparable:
+        if is_due:
             try:
                 await self.comparer.run(project, comparisons, progress)
             except Postponed as pause:
@@ -221,22 +217,19 @@ class DiffPuller:
                 return pulled
             replica.hooks.count("repair_sessions_total", "compared")
             exchange.delay_restart(replica.mono_ms(), progress.effort)
-        if is_due:
             period_ms = self._shared.period_ms(self._channel.peer_id, project)
             comparisons.end(progress, replica.now().wall_ms, period_ms)
         pulled.compare_ms = comparisons.due_in_ms(replica.now().wall_ms)
         return pulled
 
-    async def _pull_since(
-        self, profile: Profile, exchange: Exchange, mark: DiffMark, *, full: bool
-    ) -> Pulled:
+    async def _pull_since(self, profile: Profile, exchange: Exchange, mark: DiffMark) -> Pulled:
         project = profile.project
         cursor = exchange.cursor
         now = self._replica.mono_ms()
         start = after = cursor.start(mark.seq, now)
         pulled = Pulled()
         for pages in range(MAX_PAGES):
-            await self._channel.send(PullSince(project, profile.version, after, full and not pages))
+            await self._channel.send(PullSince(project, profile.version, after))
             while not isinstance(page := await self.pages.get(), Busy) and not (
                 isinstance(page, PageSince) and (page.project, page.after_seq) == (project, after)
             ):
@@ -267,7 +260,7 @@ class DiffPuller:
         shared = self._shared
         project = profile.project
         mark = (await shared.marks.get()).get((self._channel.peer_id, project), Marks()).diffs
-        interests = interests_hash(profile, with_users=KNOWS_USERS in self._channel.own.features)
+        interests = interests_hash(profile)
         if interests == mark.interests and profile.takes_everything:
             return mark
         if interests == mark.interests and profile.tau_ppm >= mark.tau_ppm - TAU_TOLERANCE_PPM:
@@ -287,7 +280,7 @@ class DiffPuller:
             await self._replica.db.transact(repair.set_diffs, self._channel.peer_id, project, new)
         return new
 
-    async def _obtain(self, page: Page | PageSince, pulled: Pulled, exchange: Exchange) -> bool:
+    async def _obtain(self, page: PageSince, pulled: Pulled, exchange: Exchange) -> bool:
         """Fetch what a page lists and this node lacks; True if all of it is stored now."""
         db = self._replica.db
         gaps = pulled.asked - pulled.kept
@@ -307,22 +300,18 @@ class DiffPuller:
         await self._shared.transfers.obtain(self._channel.peer_id, due, take)
         return len(due) == len(lacking) and pulled.asked - pulled.kept == gaps
 
-    def _expected_ids(self, page: Page | PageSince) -> set[bytes]:
+    def _expected_ids(self, page: PageSince) -> set[bytes]:
         """The ids of a page that a running burst will bring."""
-        if not isinstance(page, PageOfVersions):
-            return set()
         versions = comparison.unpack(page.versions)
         return {*compress(page.ids, starmap(self._shared.bursts.will_bring, versions))}
 
 
-async def _missing_ids(tx: Tx, page: Page | PageSince) -> list[bytes]:
+async def _missing_ids(tx: Tx, page: PageSince) -> list[bytes]:
     """Ids of a page that this node must fetch."""
     held = {row.id for row in await memories.by_ids(tx, [each for _, each in page.revised])}
-    wanted = [*page.ids]
-    if isinstance(page, PageOfVersions):  # a version that was signed again has a new diff id
-        versions = [*comparison.unpack(page.versions)]
-        lacking = await held_versions.lacking(tx, dict(sorted(versions)))
-        wanted = [*compress(wanted, (memory_id in lacking for memory_id, _ in versions))]
+    versions = [*comparison.unpack(page.versions)]  # a version that is signed again gets a new id
+    lacking = await held_versions.lacking(tx, dict(sorted(versions)))
+    wanted = compress(page.ids, (memory_id in lacking for memory_id, _ in versions))
     asked = [*wanted, *(diff_id for diff_id, memory_id in page.revised if memory_id in held)]
     known = await diffs.known(tx, asked)
     return [diff_id for diff_id in dict.fromkeys(asked) if diff_id not in known]

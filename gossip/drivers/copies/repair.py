@@ -30,13 +30,11 @@ from gossip.drivers.copies.inbound import (
 from gossip.drivers.links.channel import PeerChannel
 from gossip.replica import Replica
 from gossip.wire.field_limits import IDS_PER_FETCH
-from gossip.wire.hello import KNOWS_USERS, compares
 from gossip.wire.messages import (
     AckStatus,
     Copy,
     Fetch,
     FetchDone,
-    Hop,
     Keep,
 )
 from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
@@ -50,7 +48,6 @@ from storage.rows.mesh.diffs import SignedDiff
 
 log = logging.getLogger(__name__)
 
-REPAIR_HOP = Hop(0, 0, 0, 0, 0, ())
 REVISE = "revise"  # kind of a diff that updates an existing memory
 SEEN_FOR = timedelta(days=2)
 """How long an outdated diff is remembered, so that it is not fetched again."""
@@ -119,14 +116,14 @@ async def send_revisions(
 
 
 def _as_repair(signed: SignedDiff) -> Copy:
-    return Copy(signed.body, signed.sig, REPAIR_HOP, repair=True)
+    return Copy(signed.body, signed.sig)
 
 
 async def wants(replica: Replica, inbound: Inbound) -> bool:
     """Whether to store a diff: the profile wants it, it is this node's, or its memory is known."""
     record = inbound.record
     own = replica.own_profile(record.project)
-    if own is not None and own.accepts(inbound.q, inbound.traits):
+    if own is not None and own.wants(inbound.q, inbound.traits):
         return True
     if home_of(replica, record) == replica.node.node_id:
         return True
@@ -185,9 +182,10 @@ async def store_copies(
 def is_too_old(replica: Replica, channel: PeerChannel, inbound: Inbound, *, asked: bool) -> bool:
     """Whether a copy may have a tombstone that was discarded, and its sender may have gone back.
 
-    Such a copy is taken from its home, and if this node `asked` a peer that sends its position.
+    Such a copy is taken from its home, and if this node `asked` for it: it has then checked the
+    sender's position.
     """
-    if channel.peer_id == inbound.record.origin or (asked and compares(channel.own, channel.hello)):
+    if channel.peer_id == inbound.record.origin or asked:
         return False
     age_ms = clock.wall_ms(replica.node.wall) - clock.millis(inbound.hlc)
     return age_ms > replica.tombstones_kept_d * DAY_MS
@@ -250,8 +248,6 @@ async def _record_served(
     for signed in sorted(found, key=lambda row: row.hlc):
         row = alive.get(signed.memory_id)
         if row is None or row.hlc != signed.hlc:
-            continue
-        if row.user_id is not None and KNOWS_USERS not in channel.hello.features:
             continue
         is_due = signed.diff_id in offered or signed.kind == REVISE
         if is_due or await _wanted_by(tx, replica, peer, signed, row):

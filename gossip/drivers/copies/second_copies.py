@@ -26,7 +26,6 @@ from gossip.drivers.members.card_exchange import CardExchange
 from gossip.members import Members
 from gossip.replica import Replica
 from gossip.wire.field_limits import IDS_PER_FETCH
-from gossip.wire.hello import KEEPS_COPIES
 from storage.model import MemoryId, NodeId, ProjectId
 from storage.rows.memory import memories
 from storage.rows.mesh import scarce_memories
@@ -102,7 +101,6 @@ class SecondCopies:
                 continue
             takes_any = (
                 channel is not None
-                and KEEPS_COPIES in channel.hello.features
                 and replica.model[:64] in channel.hello.models
                 and project in channel.shared_projects
                 and not members.peers[peer].quarantined

@@ -67,8 +67,7 @@ from gossip.drivers.copies.outcome_log import OutcomeLog
 from gossip.drivers.copies.relay_cache import RelayCache, RelayedDiff
 from gossip.members import Members
 from gossip.replica import Replica
-from gossip.wire.hello import BATCHES
-from gossip.wire.messages import AckStatus, Hop
+from gossip.wire.messages import AckStatus, Branch
 from storage.errors import MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock
 from storage.identity.records import or_none
@@ -88,7 +87,7 @@ class Arrival(msgspec.Struct, frozen=True, eq=False):
     """A verified walk copy."""
 
     inbound: Inbound
-    hop: Hop
+    hop: Branch
     read_ms: int  # monotonic
     content: str | None  # its text; None for a long one that is not wanted
 
@@ -250,7 +249,7 @@ class WalkDriver:
         commits = [effect for effect in effects if isinstance(effect, Persist)]
         return _acks(effects), sum(each.storage is CopyStorage.STORE for each in commits)
 
-    def refuse(self, peer: NodeId, diff_id: bytes, hop: Hop, refusal: Refusal) -> list[SendAck]:
+    def refuse(self, peer: NodeId, diff_id: bytes, hop: Branch, refusal: Refusal) -> list[SendAck]:
         """Count a copy that failed a check, which may lower the peer's score; returns its ack."""
         facts = WalkContext(None, None, View(), 1, 0, MemberOrder(()), refusal=refusal)
         return _acks(self._run(self._handle([RecvCopy(peer, diff_id, hop, None, facts)])))
@@ -405,7 +404,7 @@ class WalkDriver:
         for job in jobs:
             inbound = job.inbound
             record = inbound.record
-            facts = facts_of(record.project, or_none(record.meta.user_id) is not None)
+            facts = facts_of(record.project)
             if (row := seen.get(inbound.diff_id)) is not None:
                 state = walk_rows.seen_from_row(row, clock.millis(inbound.hlc) + record.ttl_ms)
                 facts = msgspec.structs.replace(facts, seen=state)
@@ -418,18 +417,16 @@ class WalkDriver:
             planned.plans[record.memory] = _Plan(job, persist, step, effects)
         return planned
 
-    def _facts(self, project: ProjectId, of_user: bool) -> WalkContext:
+    def _facts(self, project: ProjectId) -> WalkContext:
         replica = self.replica
         members = self._members.of(project)
         leaves = frozenset(
-            node_id
-            for node_id, peer in self._members.peers.items()
-            if peer.quarantined or (peer.features is not None and BATCHES not in peer.features)
+            node_id for node_id, peer in self._members.peers.items() if peer.quarantined
         )
         return WalkContext(
             seen=None,
             own=replica.own_profile(project),
-            view=self._audience.view(project, of_user=of_user),
+            view=self._audience.view(project),
             members=1 + len(self._audience.live(project)),
             stamp=replica.node.clock.now(),
             order=MemberOrder(members | {replica.node.node_id}),

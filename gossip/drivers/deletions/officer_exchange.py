@@ -1,9 +1,8 @@
 """The one way in which an officers' node asks a member: to search, export, restrict, hold or erase.
 
 A node answers only the nodes in `erasure.officer_nodes`. A request names a person, so it is sent
-only after the member has said that it allows this node: in reply to an empty request, or in the
-handshake if its release is 0.8 or older. The answering node logs who asked and when, but not about
-whom.
+only after the member has said in reply to an empty request that it allows this node. The answering
+node logs who asked and when, but not about whom.
 
 The exception is `UserAsk`, which every member may send. It has only a hash of a user's id, as the
 fence of that user's erasure has, and its answer has no content.
@@ -25,7 +24,6 @@ from erasure.user_holdings import read_holdings
 from gossip.cores.ask import Wake, WakeAt
 from gossip.cores.officer_call import (
     MAX_ANSWER,
-    NOT_ALLOWED,
     REASONS,
     Answered,
     LinkEnded,
@@ -38,7 +36,6 @@ from gossip.members import Members
 from gossip.replica import Replica
 from gossip.wire.codec import Unsendable, encode
 from gossip.wire.field_limits import MAX_CHUNK
-from gossip.wire.hello import ANSWERS_OFFICERS, TAKES_REQUESTS, TELLS_HOLDERS
 from gossip.wire.messages import (
     OfficerRequest,
     OfficerStatus,
@@ -69,10 +66,6 @@ class NotAnswered(Unavailable):
     code = "not_answered"
 
 
-class TooOld(NotAnswered):
-    """The member's release does not know the request."""
-
-
 class MemberBusy(NotAnswered):
     """The member is over its limit for requests, so the same one may succeed in a moment."""
 
@@ -92,20 +85,11 @@ class OfficerExchange:
 
         Raises NotAnswered, and InvalidInput for search criteria that are too long to be sent.
         """
-        channel = await self.members.connect(member)
-        if channel is None:
+        if await self.members.connect(member) is None:
             raise NotAnswered(NO_LINK)
-        features = channel.hello.features
-        if isinstance(question, UserAsk):
-            if TELLS_HOLDERS not in features:
-                raise TooOld("it runs a version before 0.8, which cannot tell")
-        elif TAKES_REQUESTS in features:
+        if not isinstance(question, UserAsk):
             number = self.replica.node.random_bytes(16)
             await self._send(member, OfficerRequest(number, bytes(32), b"", b""))
-        elif isinstance(question, OfficerRequest):
-            raise TooOld("it runs a version before 0.9, which cannot do this for another node")
-        elif ANSWERS_OFFICERS not in features:
-            raise NotAnswered(NOT_ALLOWED)
         return await self._send(member, question)
 
     async def _send(self, member: NodeId, question: OfficerAsk) -> bytes:
@@ -144,9 +128,7 @@ class OfficerExchange:
         CALLER.set(f"peer:{channel.peer_id.hex()}")  # limits its share of the database pool
         status = OfficerStatus.REFUSED
         data = b""
-        may_ask = isinstance(asked, UserAsk) or _has_officers(replica, channel)
-        # `tombstones_only`: a peer that may not receive the content of memories.
-        is_allowed = may_ask and not channel.tombstones_only
+        is_allowed = isinstance(asked, UserAsk) or _has_officers(replica, channel)
         if is_allowed and isinstance(asked, OfficerRequest) and not asked.body:
             status = OfficerStatus.OK
         elif is_allowed:

@@ -26,7 +26,6 @@ from gossip.drivers.links.pending_replies import REPLY_S
 from gossip.settings import OutboxSettings
 from gossip.wire.codec import paginate
 from gossip.wire.field_limits import MAX_CHUNK, MAX_TOMB, TOMBS_PER_PAGE
-from gossip.wire.hello import KNOWS_USERS, shares_deltas
 from gossip.wire.messages import (
     Deliver,
     Delivered,
@@ -189,8 +188,7 @@ class OutboxSender:
     async def _read(self, tx: Tx, now: datetime) -> tuple[list[OutboxItem], datetime | None]:
         """The due rows or, without any, the time of the next retry."""
         peer = self._channel.peer_id
-        with_users = KNOWS_USERS in self._channel.hello.features
-        rows = await outbox.ready(tx, peer, now, BATCH, with_users=with_users)
+        rows = await outbox.ready(tx, peer, now, BATCH)
         return rows, None if rows else await outbox.next_retry(tx, peer, now)
 
     async def _send_batch(self, rows: Sequence[OutboxItem], *, is_backlog: bool) -> None:
@@ -226,7 +224,7 @@ class OutboxSender:
         """Offer or send the signed tombstones or withdrawals of rows."""
         channel = self._channel
         is_news = not is_backlog and len(rows) <= MAX_PUSHED and all(starmap(self._is_own, rows))
-        is_offer = shares_deltas(channel.own, channel.hello) and not is_news
+        is_offer = not is_news
         wires: dict[bytes, bytes] = {}
         for item, wire in rows:
             key = repair.record_id(wire) if is_offer else records.record_id(b"", wire)
@@ -239,7 +237,7 @@ class OutboxSender:
             await channel.send(TombOffer(tuple(wires)))
         else:
             for page in paginate(wires.values(), TOMBS_PER_PAGE):
-                await channel.send(Tombs(page, 0))
+                await channel.send(Tombs(page))
 
     def _is_own(self, item: OutboxItem, wire: bytes) -> bool:
         """Whether this is the first attempt to send a record that this node has signed."""
@@ -250,13 +248,13 @@ class OutboxSender:
         return not item.attempts and record.origin == self._shared.node.node_id
 
     async def _send_versions(self, items: Sequence[OutboxItem], is_backlog: bool) -> None:
-        """Send the withdrawal of each version, else its diff, where the peer checks tombstones."""
+        """Send the withdrawal of each version, or else its diff."""
         versions = {item.subject: clock.from_bytes(item.body) for item in items}
         wires = await self._shared.db.read_committed(withdrawals.wires_of, versions)
         if withdrawn := [(item, wires[item.subject]) for item in items if item.subject in wires]:
             await self._send_records(withdrawn, is_backlog)
         revised = {key: version for key, version in versions.items() if key not in wires}
-        if revised and not self._channel.tombstones_only:
+        if revised:
             await self._send_revisions(revised)
 
     async def _send_document(self, item: OutboxItem) -> None:

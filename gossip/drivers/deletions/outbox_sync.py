@@ -25,7 +25,6 @@ from gossip.drivers.links.channel import PeerChannel
 from gossip.questions.digest_pull import MemberDigests
 from gossip.replica import Replica
 from gossip.wire.field_limits import MAX_OBJECT, MAX_TOMB
-from gossip.wire.hello import KEEPS_LEDGERS
 from gossip.wire.messages import Deliver, Delivered, DeliveredStatus, Topic
 from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
 from storage.group_commit import CommitItem, GroupCommit
@@ -170,8 +169,7 @@ class Deletions:
             return None
         verdict = await self._accept(channel.peer_id, message.topic, body)
         status, _, reason = verdict.partition(":")
-        is_witnessed = message.topic is Topic.LEDGER_HEAD and status != "refused"
-        if is_witnessed and KEEPS_LEDGERS in channel.hello.features:
+        if message.topic is Topic.LEDGER_HEAD and status != "refused":
             await ledger_copies.follow_head(self.replica.erasure, channel.peer_id)
         if reason in MALFORMED:
             self.replica.record(channel.peer_id, PeerEvent.MALFORMED)

@@ -16,7 +16,6 @@ from gossip.drivers.deletions.quarantine_driver import QuarantineDriver
 from gossip.drivers.deletions.tombstone_repair import SavedMarks
 from gossip.drivers.links.channel import PeerChannel
 from gossip.replica import Replica
-from gossip.wire.hello import compares
 from gossip.wire.messages import Position
 from storage.local_node import Notifier
 from storage.model import NodeId, ProjectId
@@ -145,14 +144,13 @@ class PositionExchange:
         self._replica = replica
         self._shared = shared
         self._channel = channel
-        self._is_understood = compares(channel.own, channel.hello)
         self._sent: dict[ProjectId, tuple[int, int, bool]] = {}
         self._heard: set[ProjectId] = set()
         self._saved: dict[ProjectId, tuple[int, int]] = {}  # the mark of the pull, and when
 
     async def tell(self, project: ProjectId) -> None:
         """Send this node's position, unless the peer has it."""
-        if not self._is_understood or project not in self._channel.shared_projects:
+        if project not in self._channel.shared_projects:
             return
         own = await self._shared.own(self._channel.peer_id, project)
         judged = own.synced_ms, own.horizon_ms, own.went_back
@@ -174,7 +172,6 @@ class PositionExchange:
         received = (await self._shared.marks_of(peer, project)).received
         saved_mark, saved_ms = self._saved.get(project, (None, 0))
         if received != saved_mark or now_ms - saved_ms >= RENEW_MS:
-            checker = peer if self._is_understood else None
-            await self._replica.db.transact(horizons.note_synced, project, checker, now_ms)
+            await self._replica.db.transact(horizons.note_synced, project, peer, now_ms)
             self._saved[project] = received, now_ms
             await self.tell(project)

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from functools import partial
 from typing import TypeAlias
 
 import trio
@@ -22,7 +21,6 @@ from gossip.drivers.links.pending_replies import PendingReplies
 from gossip.drivers.links.transfers import Transfers
 from gossip.wire.codec import paginate
 from gossip.wire.field_limits import IDS_PER_PAGE, TOMBS_PER_PAGE
-from gossip.wire.hello import KNOWS_USERS
 from gossip.wire.messages import (
     TombFetch,
     TombIds,
@@ -30,8 +28,6 @@ from gossip.wire.messages import (
     TombOfferAck,
     TombPull,
     TombRecords,
-    Tombs,
-    TombSynced,
 )
 from storage.model import NodeId, ProjectId
 from storage.postgres.cached_read import CachedRead
@@ -113,14 +109,7 @@ class TombstoneRepair:
         return True
 
     async def serve(self, channel: PeerChannel, request: TombPull) -> None:
-        """Answer a pull in a shared project; it runs no SQL if neither side has a new record."""
-        answer, _ = await self.answer(channel, request)
-        await channel.send(answer)
-
-    async def answer(
-        self, channel: PeerChannel, request: TombPull
-    ) -> tuple[TombIds, list[tuple[int, bytes]]]:
-        """The answer to a pull, and the numbered records that it lists.
+        """Answer a pull in a shared project; it runs no SQL if neither side has a new record.
 
         If the requested number exceeds this node's last, this node was restored from a backup: the
         answer contains the smaller number, and the peer pulls again from 0.
@@ -134,14 +123,13 @@ class TombstoneRepair:
         acked = request.acked_seq if request.acked_seq <= top else 0
         if (peer, project) not in marks or marks[peer, project].acked != acked:
             await self.db.transact(repair.set_acked, peer, project, acked)
-        read = partial(tombstones.page, with_users=KNOWS_USERS in channel.hello.features)
         upto = min(after, top)
-        page = await self.db.read(read, project, upto, TOMB_PAGE) if upto < top else []
+        page = await self.db.read(tombstones.page, project, upto, TOMB_PAGE) if upto < top else []
         is_last = len(page) < TOMB_PAGE
         # Sequence numbers commit in order, so a last page has everything up to `top`.
         upto = max(top if is_last else 0, page[-1][0] if page else 0)
         ids = tuple(record_id(wire) for _, wire in page)
-        return TombIds(project, after, ids, upto, is_last, in_sync), page
+        await channel.send(TombIds(project, after, ids, upto, is_last, in_sync))
 
     async def serve_fetch(
         self, channel: PeerChannel, request: TombFetch, offered: Mapping[bytes, bytes]
@@ -149,8 +137,7 @@ class TombstoneRepair:
         """Send records of shared projects by id, and those that the outbox has `offered`."""
         wires = [offered[each] for each in dict.fromkeys(request.ids) if each in offered]
         if listed := set(request.ids) - offered.keys():
-            with_users = KNOWS_USERS in channel.hello.features
-            wires += await self.db.read(repair.records, listed, channel.shared_projects, with_users)
+            wires += await self.db.read(repair.records, listed, channel.shared_projects)
         pages = paginate(wires, TOMBS_PER_PAGE) or [()]
         for number, page in enumerate(pages, 1):
             await channel.send(TombRecords(request.number, page, number == len(pages)))
@@ -170,7 +157,7 @@ class TombstonePuller:
     """Gets deletion records over one link. Its methods raise trio.TooSlowError."""
 
     def __init__(self, shared: TombstoneRepair, channel: PeerChannel, apply: Apply) -> None:
-        self.lists = PendingReplies[TombIds | Tombs | TombSynced]()
+        self.lists = PendingReplies[TombIds]()
         self.records = PendingReplies[TombRecords]()
         self._shared = shared
         self._channel = channel
@@ -219,10 +206,7 @@ class TombstonePuller:
         """The answer to a pull; late answers to earlier ones are dropped."""
         while True:
             answer = await self.lists.get()
-            if isinstance(answer, TombIds) and (answer.project, answer.after_seq) == (
-                project,
-                after,
-            ):
+            if (answer.project, answer.after_seq) == (project, after):
                 return answer
 
     async def _advance(self, project: ProjectId, seq: int, refused: Mapping[bytes, str]) -> None:

@@ -1,8 +1,7 @@
 """Publishes this node's profiles, and receives, passes on and drops those of others.
 
 A profile goes to the linked members when it changes. In a sparse project they pass it on, see
-`cores/profile_spread.py`. An unchanged profile stays valid while its node lives, and is sent again
-only for members of earlier versions, which drop it after 21 minutes.
+`cores/profile_spread.py`. An unchanged profile stays valid while its node lives.
 """
 
 from __future__ import annotations
@@ -23,9 +22,8 @@ from gossip.drivers.copies.diff_repair import DiffRepair
 from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.links import Links
 from gossip.hooks import LocalInterests
-from gossip.members import Members, speaks_overlay
+from gossip.members import Members
 from gossip.replica import Replica
-from gossip.wire.hello import LARGE_PROFILES, reads_full_profiles
 from gossip.wire.messages import ForwardedProfile, ProfileMsg, ProfilePull, ProfileVersions
 from storage.errors import InvalidInput
 from storage.identity import clock
@@ -55,16 +53,7 @@ class PublishedProfile:
 
     profile: Profile
     message: ProfileMsg
-    simple_message: ProfileMsg  # for releases before 0.7
-    small_message: ProfileMsg  # the same with the entries that fit in 16 KiB
     sent_ms: int  # monotonic; also when it was last found to be unchanged
-
-    def message_for(self, channel: PeerChannel) -> ProfileMsg:
-        """The best form that the peer accepts."""
-        if reads_full_profiles(channel.own, channel.hello):
-            return self.message
-        is_large = LARGE_PROFILES in channel.hello.features
-        return self.simple_message if is_large else self.small_message
 
 
 class OwnProfiles(dict[ProjectId, PublishedProfile]):
@@ -103,10 +92,10 @@ class ProfileExchange:
         """The lowest threshold of this node's profiles, as a cosine in ppm; None without one."""
         return min((each.profile.tau_ppm for each in self.published.values()), default=None)
 
-    def message_for(self, channel: PeerChannel, project_id: ProjectId) -> ProfileMsg | None:
+    def own_message(self, project_id: ProjectId) -> ProfileMsg | None:
         """This node's newest profile in a project, None without one."""
         sent = self.published.get(project_id)
-        return sent.message_for(channel) if sent and self.replica.own_profile(project_id) else None
+        return sent.message if sent and self.replica.own_profile(project_id) else None
 
     async def publish_early(self) -> None:
         """`publish`, unless a profile has just been sent; peers limit their rate."""
@@ -122,14 +111,6 @@ class ProfileExchange:
         if any(published):
             self.repair_due.notify()
 
-    def must_refresh(self, project: ProjectId, sent: PublishedProfile) -> bool:
-        """Whether a linked member of an earlier version will soon drop a profile for its age."""
-        age_ms = self.replica.now().wall_ms - clock.millis(sent.profile.version)
-        return age_ms >= profile.REFRESH_MS and any(
-            project in each.shared_projects and not speaks_overlay(each)
-            for each in self.links.live()
-        )
-
     async def load(self) -> None:
         """Load saved profiles, so that the first walks after a restart can choose peers."""
         replica = self.replica
@@ -144,22 +125,18 @@ class ProfileExchange:
         replica = self.replica
         now = replica.node.wall()
         for project in replica.access.current.projects:
-            kept = self.confirmed() & self.members.of(project)
+            kept = self.members.liveness.live() & self.members.of(project)
             rule = project, _oldest(replica), kept, now - RENEWAL
             expired = self.expired(project)
             for node_id in {*expired, *await replica.db.transact(peers.drop_profiles, *rule)}:
                 replica.profiles.forget(node_id, project)
 
-    def confirmed(self) -> set[NodeId]:
-        """The members whose profiles stay valid while they live."""
-        return {each for each in self.members.liveness.live() if self.members.has_overlay(each)}
-
     def expired(self, project: ProjectId) -> list[NodeId]:
-        """Members with an old profile that are dead, or should have refreshed it."""
+        """The dead members whose profile is old."""
         oldest = _oldest(self.replica)
         return [
             peer
-            for peer in self.members.of(project) - self.confirmed()
+            for peer in self.members.of(project) - self.members.liveness.live()
             if (held := self.replica.profiles.get(peer, project)) is not None
             and held.version < oldest
         ]
@@ -189,13 +166,9 @@ class ProfileExchange:
         if not is_shared or replica.node.clock.observe(received.version) is ObserveResult.REFUSED:
             replica.hooks.count("refused_total", "profile")
             return
-        is_known = received.version == replica.profiles.version_of(node_id, project)
-        if is_known and received.is_full:  # its simplified form may have come first
-            held = replica.profiles.get(node_id, project)
-            is_known = held is not None and held.is_full
-        if is_known or not await replica.db.transact(
-            _keep_profile, replica, received, message.body
-        ):
+        if received.version == replica.profiles.version_of(node_id, project):
+            return
+        if not await replica.db.transact(_keep_profile, replica, received, message.body):
             return
         if (
             replica.profiles.accept(received, replica.mono_ms())
@@ -207,21 +180,10 @@ class ProfileExchange:
 
     def name(self, channel: PeerChannel, nodes: Collection[NodeId]) -> None:
         """Tell a peer soon which versions of these members' profiles this node has."""
-        if speaks_overlay(channel) and not channel.tombstones_only:
-            for project in channel.shared_projects:
-                is_sparse = project in self.members.overlay.sparse
-                keys = [
-                    (node, project)
-                    for node in nodes
-                    if node == channel.peer_id
-                    or (is_sparse and self._can_read(channel, node, project))
-                ]
-                self.profile_spread.tell(channel.peer_id, keys)
-
-    def _can_read(self, channel: PeerChannel, node_id: NodeId, project: ProjectId) -> bool:
-        """Whether a peer understands the form in which this node has a member's profile."""
-        held = self.replica.profiles.get(node_id, project)
-        return held is None or not held.is_full or reads_full_profiles(channel.own, channel.hello)
+        for project in channel.shared_projects:
+            is_sparse = project in self.members.overlay.sparse
+            keys = [(node, project) for node in nodes if is_sparse or node == channel.peer_id]
+            self.profile_spread.tell(channel.peer_id, keys)
 
     def spread(self) -> None:
         """Announce new profiles, and pull those that peers have announced. Once a second."""
@@ -255,7 +217,7 @@ class ProfileExchange:
         ):
             for node_id in dict.fromkeys(request.nodes):
                 held = self.replica.profiles.get(node_id, project)
-                if held and held.signature and self._can_read(channel, node_id, project):
+                if held and held.signature:
                     body = profile_format.encode(held)
                     self.members.tell(peer, ForwardedProfile(body, held.signature))
 
@@ -289,7 +251,7 @@ class ProfileExchange:
         if sent is not None and old is not None and not await self._is_void(old, interests):
             if not profile.should_publish(old, fresh, mono - sent.sent_ms):
                 return False
-            if replace(fresh, version=old.version) == old and not self.must_refresh(project, sent):
+            if replace(fresh, version=old.version) == old:
                 if self.published.get(project) is sent:
                     self.published[project] = replace(sent, sent_ms=mono)
                 return False
@@ -298,21 +260,13 @@ class ProfileExchange:
         elif profile.asks_for_more(old, fresh):
             self.members.overlay.visit_all()
             self.diff_repair.want_older(project)
-        simple = profile_format.simplified(fresh, replica.dim)
-        fresh = replace(fresh, simple=simple)
-        published = PublishedProfile(
-            fresh,
-            message=_signed(replica, fresh),
-            simple_message=_signed(replica, simple),
-            small_message=_signed(replica, profile_format.small(simple, replica.dim)),
-            sent_ms=mono,
-        )
+        published = PublishedProfile(fresh, _signed(replica, fresh), sent_ms=mono)
         self.published[project] = published
         self.published.outdated.discard(project)
         replica.profiles.accept(fresh, mono)
         for channel in self.links.live():
-            if project in channel.shared_projects and not channel.tombstones_only:
-                self.members.tell(channel.peer_id, published.message_for(channel))
+            if project in channel.shared_projects:
+                self.members.tell(channel.peer_id, published.message)
         return True
 
     async def _build(self, project: ProjectId, interests: LocalInterests) -> Profile:
@@ -328,7 +282,6 @@ class ProfileExchange:
             replica.node.clock.now(),
             project,
             keep_all_dim=replica.dim if keeps_all else 0,
-            is_full=True,
             keeps_users=replica.settings.keep_users,
         )
         # Peers need not learn of a subscription whose memories come here anyway.
@@ -360,7 +313,7 @@ class ProfileChecks:
         """Publish and drop what is due; called every 5 s."""
         replica = self.replica
         mono = replica.mono_ms()
-        replica.profiles.confirm(self.exchange.confirmed())
+        replica.profiles.confirm(self.exchange.members.liveness.live())
         inputs = (
             replica.db.changes.version(*SOURCES),
             replica.settings,
@@ -389,11 +342,6 @@ class ProfileChecks:
         return (
             any(self._checked_ms < changed_ms + wait <= mono for wait in RECHECKS_MS)
             or mono - self._checked_ms >= HOUR_MS
-            or any(
-                mono - sent.sent_ms >= profile.REFRESH_MS
-                and self.exchange.must_refresh(project, sent)
-                for project, sent in self.exchange.published.items()
-            )
         )
 
 

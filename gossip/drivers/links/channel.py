@@ -14,7 +14,7 @@ import trio
 from gossip.wire.codec import WireError, decode, encode
 from gossip.wire.field_limits import MAX_FRAME
 from gossip.wire.frames import FrameReader, StreamEnded, write_frame, write_frames
-from gossip.wire.hello import checks_tombstones, has_content, shared_projects
+from gossip.wire.hello import shared_projects
 from gossip.wire.messages import Accepted, Bye, Hello, Message
 from storage.errors import MnemeshError
 from storage.model import NodeId, ProjectId
@@ -41,13 +41,6 @@ class LinkBusy(LinkError):
     """Too many messages wait for this peer; the link stays open."""
 
     code = "link_busy"
-
-
-class ContentNotAllowed(LinkError):
-    """The peer does not check tombstones, so it gets no content."""
-
-    code = "content_not_allowed"
-    retryable = False
 
 
 class UnexpectedMessage(WireError):
@@ -85,9 +78,6 @@ def error_codes(group: BaseExceptionGroup[MnemeshError]) -> Iterator[str]:
 class PeerChannel:
     """An accepted link. One task may receive at a time; any number may send.
 
-    A peer whose hello does not promise to check memories against tombstones is `tombstones_only`:
-    no content (texts or vectors of memories) is sent to it or accepted from it.
-
     The peer's acks carry `own_nonce`, this node's acks carry `peer_nonce`. `received_at` is the
     trio time of the last frame. `closed_for` is the reason if this node initiated the close.
     `relay` is the member through which the link runs, None for a direct link.
@@ -116,7 +106,6 @@ class PeerChannel:
         self.outbound = outbound
         self.address = address
         self.relay = relay
-        self.tombstones_only = not checks_tombstones(hello)
         self.opened_at = self.received_at = trio.current_time()
         self._stream = stream
         self._reader = reader
@@ -165,9 +154,8 @@ class PeerChannel:
     async def send(self, message: Message) -> None:
         """Send one message; returns when the kernel has its last byte.
 
-        Raises ContentNotAllowed and Unsendable before anything is sent, LinkBusy when more than 64
-        senders wait or 15 s pass, LinkClosed. A send that is cancelled within its frame closes the
-        link.
+        Raises Unsendable before anything is sent, LinkBusy when more than 64 senders wait or 15 s
+        pass, and LinkClosed. A send that is cancelled within its frame closes the link.
         """
         await self.send_all([message])
 
@@ -176,8 +164,6 @@ class PeerChannel:
         frames: list[bytes] = []
         size = 0
         for message in messages:
-            if self.tombstones_only and has_content(message):
-                raise ContentNotAllowed(type(message).__name__)
             frame = encode(message)
             if size + len(frame) > MAX_FRAME:
                 await self._send_frames(frames)
@@ -206,27 +192,25 @@ class PeerChannel:
         Raises LinkClosed with the reason of either side, or `ended`. Raises WireError, after a Bye,
         for an invalid message and a missed deadline.
         """
-        while True:
-            self._check_open()
-            try:
-                frame = await self._reader.read(
-                    frame_s=self._limits.frame_s, idle_s=self._limits.idle_s
-                )
-                message = decode(frame)
-                if isinstance(message, Hello | Accepted):
-                    raise UnexpectedMessage()
-            except StreamEnded:
-                self._end("ended")
-                raise LinkClosed(self._end_reason or "ended") from None
-            except WireError as error:
-                await self.aclose(error.code)
-                raise
-            self.received_at = trio.current_time()
-            if isinstance(message, Bye):
-                self._end(message.reason)
-                raise LinkClosed(message.reason)
-            if not (self.tombstones_only and has_content(message)):
-                return message
+        self._check_open()
+        try:
+            frame = await self._reader.read(
+                frame_s=self._limits.frame_s, idle_s=self._limits.idle_s
+            )
+            message = decode(frame)
+            if isinstance(message, Hello | Accepted):
+                raise UnexpectedMessage()
+        except StreamEnded:
+            self._end("ended")
+            raise LinkClosed(self._end_reason or "ended") from None
+        except WireError as error:
+            await self.aclose(error.code)
+            raise
+        self.received_at = trio.current_time()
+        if isinstance(message, Bye):
+            self._end(message.reason)
+            raise LinkClosed(message.reason)
+        return message
 
     async def aclose(self, reason: str = "closing") -> None:
         """Send Bye within 1 s, also when cancelled, and close. Idempotent."""

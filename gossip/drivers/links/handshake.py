@@ -26,15 +26,14 @@ from gossip.drivers.links.links import (
     PeerUntrusted,
 )
 from gossip.drivers.links.tls import validity_fault
-from gossip.wire.codec import Malformed, WireError, decode, encode
+from gossip.wire.codec import WireError, decode, encode
 from gossip.wire.frames import FrameReader, FrameTimeout, StreamEnded, write_frame
 from gossip.wire.hello import (
-    ROSTER,
-    ROTATED_KEY,
-    UPGRADE_REASON,
+    OTHER_PROTOCOL,
+    OtherProtocol,
     check_hello,
-    is_older_hello,
-    shares_roster,
+    other_protocol_of_answer,
+    other_protocol_of_hello,
 )
 from gossip.wire.messages import Accepted, Bye, Hello, Message, RotatedKey
 from storage.errors import InvalidInput
@@ -88,8 +87,8 @@ class Handshake:
             answer = await self._receive()
         except StreamEnded:
             raise LinkRefused("certificate_not_admitted") from None
-        if answer == Bye(Malformed.code):  # protocol 1 cannot decode this node's hello
-            raise self._outdated(peer_id)
+        if other := other_protocol_of_answer(answer):
+            raise self._outdated(peer_id, other)
         self._check_accepted(answer)
         try:
             hello = await self._receive()
@@ -106,9 +105,9 @@ class Handshake:
         peer_id = await self._authenticate(None)
         try:
             frame = await self._read()
-            if is_older_hello(frame):
-                await self._try_send(Bye(UPGRADE_REASON))
-                raise self._outdated(peer_id)
+            if other := other_protocol_of_hello(frame, self.own):
+                await self._try_send(Bye(OTHER_PROTOCOL + self.own.release))
+                raise self._outdated(peer_id, other)
             hello = decode(frame)
             if isinstance(hello, Bye):
                 raise LinkRefused(hello.reason)
@@ -155,8 +154,9 @@ class Handshake:
         await self._try_send(Bye(reason))
         raise PeerUntrusted(reason)
 
-    def _outdated(self, peer_id: NodeId) -> PeerOutdated:
-        self.links.outdated.add(peer_id)
+    def _outdated(self, peer_id: NodeId, other: OtherProtocol) -> PeerOutdated:
+        self.links.outdated[peer_id] = other
+        self.links.count_outdated()
         return PeerOutdated("proto")
 
     async def _try_send(self, bye: Bye) -> None:
@@ -173,8 +173,7 @@ class Handshake:
         )
         if isinstance(verdict, Bye):
             await self._refuse(verdict.reason)
-        promises_proof = {ROSTER, ROTATED_KEY} <= set(hello.features)
-        if self.links.roster.chain_of(peer_id) is not None and not promises_proof:
+        if self.links.roster.chain_of(peer_id) is not None and not hello.has_rotated_key:
             await self._refuse("key_replaced")
         await self._send(verdict)
 
@@ -183,13 +182,11 @@ class Handshake:
         roster = self.links.roster
         own = self.own
         peer = hello.node_id
-        if not shares_roster(own, hello):
-            return
         chain = roster.chain_of(own.node_id)
-        if ROTATED_KEY in own.features and roster.rotated_key is not None and chain is not None:
+        if own.has_rotated_key and roster.rotated_key is not None and chain is not None:
             signature = records.sign(roster.rotated_key, DOMAIN_LINK, _transcript(own, hello))
             await self._send(RotatedKey(chain.wires, signature))
-        if ROTATED_KEY not in hello.features:
+        if not hello.has_rotated_key:
             return
         proof = await self._receive()
         if not isinstance(proof, RotatedKey):
@@ -232,7 +229,7 @@ class Handshake:
             ended=links.remove,
             may_serve=links.may_serve,
         )
-        links.outdated.discard(peer_id)
+        links.outdated.pop(peer_id, None)
         links.add(channel)
         return channel
 

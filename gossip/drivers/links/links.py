@@ -17,7 +17,7 @@ from gossip.cores.roster import Roster
 from gossip.cores.twins import TURN_S, TWIN, Twins
 from gossip.drivers.links.channel import ChannelLimits, LinkError, PeerChannel
 from gossip.drivers.links.tls import PinnedCertificates
-from gossip.wire.hello import run_of
+from gossip.wire.hello import OtherProtocol
 from gossip.wire.messages import Hello
 from storage.model import NodeId, ProjectId
 
@@ -43,7 +43,7 @@ class PeerUntrusted(LinkError):
 
 
 class PeerOutdated(LinkError):
-    """The peer runs an older protocol and must be upgraded."""
+    """The peer speaks another protocol, so the older of the two nodes must be upgraded."""
 
     code = "peer_outdated"
     retryable = False
@@ -63,7 +63,9 @@ class Links:
     projects_of: Callable[[NodeId], Collection[ProjectId]]
     limits: ChannelLimits = field(default_factory=ChannelLimits)
     wall: Callable[[], datetime] = _wall  # wall clock
-    outdated: set[NodeId] = field(default_factory=set)  # by their last handshake
+    # the peers whose last handshake showed another protocol
+    outdated: dict[NodeId, OtherProtocol] = field(default_factory=dict)
+    count_outdated: Callable[[], None] = lambda: None  # called for each such handshake
     roster: Roster = field(default_factory=Roster)  # has the rotated keys that peers must prove
     # set while gossip runs: serves a node that is not pinned, and starts the listener
     first_contact: Callable[[trio.SocketStream], Awaitable[None]] | None = None
@@ -118,15 +120,14 @@ class Links:
             return link.relay is not None, own if link.outbound else peer
 
         for each in self.live(peer):
-            if (run_id := run_of(each.hello)) is not None:
-                self.twins.heard(peer, run_id, each.address, each.received_at)
+            self.twins.heard(peer, each.hello.run_id, each.address, each.received_at)
         reason = TWIN if self.has_twin(peer) else "duplicate"
         for other in self.live(peer):
             if other is channel:
                 continue
             silent = trio.current_time() - other.received_at > silent_s
             is_preferred = silent or rank(channel) <= rank(other)
-            if reason == TWIN and run_of(channel.hello) != run_of(other.hello):
+            if reason == TWIN and channel.hello.run_id != other.hello.run_id:
                 is_preferred = trio.current_time() - other.opened_at > TURN_S
             if is_preferred:
                 await other.aclose(reason)

@@ -22,7 +22,6 @@ from gossip.drivers.links.handshake import Connection
 from gossip.drivers.links.links import Links, PeerUnreachable
 from gossip.settings import LimitSettings
 from gossip.wire.codec import WireError
-from gossip.wire.hello import RELAYS
 from gossip.wire.messages import CircuitOpen
 from storage.model import NodeId
 
@@ -90,10 +89,9 @@ class Relays:
     ) -> None:
         """Carry circuits on a link until it ends; `handler` runs the links that end here.
 
-        Returns at once for a link that is itself relayed, or whose peer lacks the feature.
+        Returns at once for a link that is itself relayed.
         """
-        has_feature = RELAYS in channel.hello.features and RELAYS in channel.own.features
-        if channel.relay is not None or not has_feature:
+        if channel.relay is not None:
             task_status.started()
             return
         circuits = Circuits(channel)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 
 from erasure.erasure_context import Count
-from gossip.drivers.links.channel import ContentNotAllowed, PeerChannel
+from gossip.drivers.links.channel import PeerChannel
 from gossip.wire.messages import Message
 from storage.local_node import Notifier
 
@@ -53,10 +53,7 @@ class SendQueue:
             if not self._messages:
                 await self._posted.event.wait()
                 continue
-            try:
-                await self._channel.send(self._messages[0])
-            except ContentNotAllowed as error:
-                self._count("send_failed_total", error.code)
+            await self._channel.send(self._messages[0])
             self._messages.popleft()
             self._sent_count += 1
             self._sent.notify()

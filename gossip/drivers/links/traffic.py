@@ -37,7 +37,6 @@ from gossip.wire.messages import (
     ProfilePull,
     ProfileVersions,
     ProjectKeys,
-    Pull,
     PullSince,
     Removed,
     SelectionAsk,
@@ -83,14 +82,11 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
     size = SMALL_BYTES
     n = 1
     match message:
-        case Copy():  # a memory, forwarded from peer to peer (walk) or sent by anti-entropy repair
-            traffic = Traffic.REPAIR if message.repair else Traffic.WALK
-            size = len(message.body)
-        case Keep():
+        case Copy() | Keep():
             traffic = Traffic.REPAIR
             size = len(message.body)
         case Copies():
-            traffic = Traffic.WALK_BATCH
+            traffic = Traffic.WALK
             n = len(message.copies)
             size += sum(len(copy.body) for copy in message.copies)
         case Acks():
@@ -138,7 +134,7 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
         case ProfilePull():
             traffic = Traffic.REQUEST
             n = 1 + len(message.nodes) // 4
-        case Acl() | Ping() | Pull() | Fetch() | DigestPull() | Ask() | CircuitOpen():
+        case Acl() | Ping() | Fetch() | DigestPull() | Ask() | CircuitOpen():
             traffic = Traffic.REQUEST
         case SubjectAsk() | SelectionAsk() | UserAsk() | OfficerRequest():  # of officers
             traffic = Traffic.REQUEST

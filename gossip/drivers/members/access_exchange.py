@@ -190,7 +190,7 @@ class AccessExchange:
             if is_older:
                 self._compared[own.project_id] = digest
                 return membership.announcement(own)
-            # Not marked as compared: the peer may be of an earlier version, without endorsements.
+            # Not marked as compared: its endorsement may still arrive.
             self._refuse(own, "acl", "a list that the newest project key did not endorse")
             return None
         key = own.list_key(replica.node.keys)

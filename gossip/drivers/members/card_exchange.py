@@ -12,11 +12,10 @@ from erasure.tombstone import purge_with_derived
 from gossip.cores.limits import PeerEvent
 from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.links import Links
-from gossip.members import Members, speaks_overlay
+from gossip.members import Members
 from gossip.replica import Replica
 from gossip.wire.codec import paginate
 from gossip.wire.field_limits import CARDS_PER_PAGE
-from gossip.wire.hello import PROVES_KEYS
 from gossip.wire.messages import Cards
 from storage.errors import InvalidInput
 from storage.identity import clock, records
@@ -53,13 +52,10 @@ class CardExchange:
     def messages_for(self, channel: PeerChannel) -> list[Cards]:
         """This node's own card, the proof of its keys, and the agent cards that a new link gets."""
         replica = self.replica
-        wires = [node_card(replica)]
-        if PROVES_KEYS in channel.hello.features:
-            node = replica.node
-            proof = peer_keys.prove(node.node_id, node.keys)
-            wires.insert(
-                0, records.sign_record(node.identity.private_key, records.DOMAIN_CARD, proof)
-            )
+        node = replica.node
+        proof = peer_keys.prove(node.node_id, node.keys)
+        signed_proof = records.sign_record(node.identity.private_key, records.DOMAIN_CARD, proof)
+        wires = [signed_proof, node_card(replica)]
         wires += [
             card.wire
             for card in _cards(replica, channel.shared_projects)
@@ -186,7 +182,7 @@ class CardExchange:
     def _pass_on(self, cards: Collection[Card], sender: NodeId) -> None:
         """Flood new cards of sparse projects, whose homes have no link to most members."""
         for channel in self.links.live():
-            if channel.peer_id != sender and speaks_overlay(channel):
+            if channel.peer_id != sender:
                 sparse = channel.shared_projects & self.members.overlay.sparse
                 wires = [card.wire for card in cards if card.project_id in sparse]
                 for page in paginate(wires, CARDS_PER_PAGE):

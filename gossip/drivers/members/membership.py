@@ -19,13 +19,12 @@ from gossip.drivers.members.card_exchange import CardExchange
 from gossip.members import Members
 from gossip.questions.digest_pull import MemberDigests
 from gossip.replica import Replica
-from gossip.wire.hello import ANSWERS_OFFICERS, KNOWS_USERS, TAKES_REQUESTS, shares_roster
 from gossip.wire.messages import Acl, Removed
 from storage.identity.access_list import ProjectAccess
 from storage.local_node import Notifier
 from storage.model import NodeId, ProjectId
 from storage.postgres.pool import Tx
-from storage.rows.deletion import erasures, user_scopes
+from storage.rows.deletion import erasures
 from storage.rows.mesh import horizons, outbox, peers
 from storage.signers import agent_cards
 
@@ -109,22 +108,18 @@ class Membership:
         if channel.closed:  # the link that replaced it may have brought a newer state
             return
         peer = self.members.peers[channel.peer_id]
-        peer.last_contact, peer.features = replica.node.wall(), channel.hello.features
+        peer.last_contact = replica.node.wall()
+        peer.release = channel.hello.release
         peer.quarantined = channel.hello.quarantined
         self.outbox_due.notify()
 
     async def close_outdated(self, channel: PeerChannel) -> None:
-        """Close a link whose hello lacks a project that both share now, or has other features.
-
-        It is dialled again.
-        """
+        """Close a link whose hello lacks a shared project or a key rotation; it is redialled."""
         peer = channel.peer_id
         named = {each for each, *_ in channel.own.projects}
-        new_projects = {*self.hellos.named_projects(peer)} - named
-        changed_features = {*channel.own.features} ^ {*self.hellos.features_for(peer)}
-        if TAKES_REQUESTS in channel.hello.features:  # it asks whether its officers are allowed
-            changed_features.discard(ANSWERS_OFFICERS)
-        if new_projects or changed_features:
+        lacks_project = not named.issuperset(self.hellos.named_projects(peer))
+        is_rotated = self.links.roster.rotated_key is not None
+        if lacks_project or is_rotated != channel.own.has_rotated_key:
             await channel.aclose(REDIAL_REASON)
 
     async def release_retired(self) -> None:
@@ -160,8 +155,7 @@ class Membership:
         projects = self.replica.access.current.projects
         for channel in self.links.live():
             for project_id, *_ in channel.own.projects:
-                is_removed = channel.peer_id in projects[project_id].acl.retired
-                if is_removed and shares_roster(channel.own, channel.hello):
+                if channel.peer_id in projects[project_id].acl.retired:
                     try:
                         with trio.move_on_after(TELL_S):
                             await channel.send(Removed(project_id))
@@ -194,8 +188,6 @@ async def _record_contact(tx: Tx, replica: Replica, channel: PeerChannel) -> Non
     if channel.peer_id not in replica.access.current.nodes():
         raise LinkClosed("not_admitted")
     await peers.set_status(tx, channel.peer_id, "alive")
-    knows_users = KNOWS_USERS in channel.hello.features
-    await user_scopes.set_knows_users(tx, channel.peer_id, knows_users=knows_users)
     await outbox.make_due(tx, channel.peer_id, replica.node.wall())
 
 

@@ -22,7 +22,7 @@ from gossip.drivers.links.links import Links
 from gossip.drivers.links.relays import Relays
 from gossip.drivers.members.failure_detector import FailureDetector
 from gossip.drivers.members.presence_exchange import PresenceExchange
-from gossip.members import Members, speaks_overlay
+from gossip.members import Members
 from gossip.replica import Replica
 from gossip.settings import parse_address
 from gossip.wire.field_limits import MAX_RELAYS
@@ -81,9 +81,7 @@ class OverlayDriver:
             members.want_link(peer)
         overlay.tick(mono)
         channels = [
-            each
-            for each in self.links.live()
-            if speaks_overlay(each) and members.peers[each.peer_id].queue is not None
+            each for each in self.links.live() if members.peers[each.peer_id].queue is not None
         ]
         self._spread_news(channels)
         for channel in channels:
@@ -100,10 +98,7 @@ class OverlayDriver:
         projects = {
             each: self._describe(each, live) for each in self.replica.access.current.projects
         }
-        always_linked = {
-            each for each in live if not members.has_overlay(each)
-        } | members.configured
-        members.overlay.plan(projects, always_linked, mono)
+        members.overlay.plan(projects, members.configured, mono)
         relays = [each[:4] for each in members.overlay.relays if self.links.is_direct(each)]
         self.members.liveness.set_relays(tuple(sorted(relays[:MAX_RELAYS])))
         for project in members.overlay.sparse:

@@ -16,7 +16,7 @@ from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.members.card_exchange import CardExchange
 from gossip.drivers.members.failure_detector import FailureDetector
 from gossip.drivers.members.roster_exchange import RosterExchange
-from gossip.members import Members, speaks_overlay
+from gossip.members import Members
 from gossip.replica import Replica
 from gossip.wire.field_limits import PRESENCES_PER_PAGE
 from gossip.wire.messages import LinkState, Ping, Pong, Presence, Presences
@@ -71,9 +71,7 @@ class PresenceExchange:
         peer = channel.peer_id
         match message:
             case Ping():
-                self.members.tell(
-                    peer, Pong(message.seq, self.replica.now().wall_ms, self.replica.quarantined())
-                )
+                self.members.tell(peer, Pong(message.seq, self.replica.now().wall_ms))
             case Pong():
                 self._take_pong(channel, message)
             case LinkState() if not channel.closed:
@@ -95,8 +93,6 @@ class PresenceExchange:
             previous_ms = (known.clock_ahead_s or 0) * 1_000
             ahead_ms = min(max(previous_ms, min_ahead_ms), max_ahead_ms)
             known.clock_ahead_s = round(ahead_ms / 1_000)
-        if not speaks_overlay(channel):  # others send every change in a `LinkState`
-            known.quarantined = pong.quarantined
 
     def _take_presences(self, channel: PeerChannel, items: Sequence[Presence]) -> None:
         replica = self.replica

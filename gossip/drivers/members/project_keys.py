@@ -1,8 +1,8 @@
 """Project keys that several nodes hold: their handover, their rotations, and concurrent changes.
 
-All key holders sign with the same key, so members of earlier versions need not know that there are
-several. Two holders may then sign different lists at once. Members are only ever added or revoked,
-so a holder that sees both lists signs their union, in which a revocation wins.
+All key holders sign with the same key, and two may sign different lists at once. Members are only
+ever added or revoked, so a holder that sees both lists signs their union, in which a revocation
+wins.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.links import Links
 from gossip.members import Members
 from gossip.replica import Replica
-from gossip.wire.hello import shares_roster
 from gossip.wire.messages import KeyHandover, ProjectKeys
 from storage.errors import InvalidInput
 from storage.identity import records
@@ -47,7 +46,7 @@ class ProjectKeyExchange:
         """Send a project's rotations to its linked members."""
         if (message := history_message(self.replica, project)) is not None:
             for channel in self.links.live():
-                if shares_roster(channel.own, channel.hello) and channel.peer_id in project.nodes:
+                if channel.peer_id in project.nodes:
                     self.members.tell(channel.peer_id, message)
 
     async def take_history(self, channel: PeerChannel, message: ProjectKeys) -> None:

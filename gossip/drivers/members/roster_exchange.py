@@ -35,7 +35,6 @@ from gossip.replica import Replica
 from gossip.settings import NAME_CHARS
 from gossip.wire.codec import paginate
 from gossip.wire.field_limits import CARDS_PER_PAGE
-from gossip.wire.hello import shares_roster
 from gossip.wire.messages import KeyHandover, MemberRecords, Message, ProjectKeys, Removed
 from storage.errors import InvalidInput, MnemeshError
 from storage.identity import records
@@ -101,7 +100,7 @@ class RosterExchange:
         """Send a project's keys to a member; False without the keys or a link for them."""
         channel = self.members.channel(peer)
         message = project_keys.handover(self.replica, project)
-        if channel is None or message is None or not shares_roster(channel.own, channel.hello):
+        if channel is None or message is None:
             return False
         if (history := project_keys.history_message(self.replica, project)) is not None:
             self.members.post(peer, history)
@@ -127,8 +126,6 @@ class RosterExchange:
             if reporter is not None and (reporter == channel.peer_id or reporter not in members):
                 del self.links.roster.removed_by[project_id]
                 await replica.db.transact(node_state.drop, REMOVED + project_id.hex())
-        if not shares_roster(channel.own, channel.hello):
-            return
         messages: list[Message | None] = []
         for project_id, *_ in channel.hello.projects:
             project = replica.access.current.projects.get(project_id)
@@ -147,7 +144,7 @@ class RosterExchange:
         channel: PeerChannel,
         message: MemberRecords | ProjectKeys | KeyHandover | Removed,
     ) -> None:
-        """Apply a message of the feature `roster`."""
+        """Apply a message about members or project keys."""
         match message:
             case MemberRecords():
                 await self.take_records(message.records, channel.peer_id)
@@ -230,7 +227,7 @@ class RosterExchange:
         for listed in news:
             self.links.roster.put(listed)
         for channel in self.links.live():
-            if channel.peer_id != sender and shares_roster(channel.own, channel.hello):
+            if channel.peer_id != sender:
                 shared = channel.shared_projects
                 wires = [each.wire for each in news if each.record.project in shared]
                 for page in paginate(wires, CARDS_PER_PAGE):

@@ -12,8 +12,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from msgspec import UNSET
 from pydantic import Field
 
-from gossip.views import member_version
-from mnemesh.versions import is_older
 from node.access.authority import AUTHENTICATED
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
@@ -43,7 +41,6 @@ from node.memory.agent_moves import (
     take_memories,
 )
 from node.memory.moved_state import leaving_state, take_state
-from node.version import MOVES_SESSIONS
 from storage.errors import Conflict
 from storage.identity.keyring import agent_id_of, public_bytes
 from storage.model import AgentProfile, ReadPolicy, id_text, version_text
@@ -145,7 +142,7 @@ class AgentInfo(Result):
     policy_group: str | None
     project: str | None
     serves_users: bool
-    project_id: Omittable[str | None] = UNSET  # nodes before 0.7 do not send it
+    project_id: Omittable[str | None] = UNSET
 
 
 class AgentList(Result):
@@ -304,11 +301,8 @@ async def move_agent(call: Call, given: MoveInput) -> Reply[JsonObject]:
     project = call.services.access.current.projects.get(agent.project_id or b"")
     agent = replace(agent, serves_users=call.services.user_guard.serves_users(agent))
     leaving = await hand_over(context, agent, call.member(given.to, project))
-    parts: list[AsyncIterator[Sequence[msgspec.Struct]]] = [leaving_memories(context, agent.id)]
-    version = member_version(call.services.mesh, leaving.home)
-    if version is None or not is_older(version, MOVES_SESSIONS):  # else it would refuse the file
-        parts.append(leaving_state(context, agent))
-    return Reply(stream=move_lines(leaving, *parts), media_type=NDJSON)
+    lines = move_lines(leaving, leaving_memories(context, agent.id), leaving_state(context, agent))
+    return Reply(stream=lines, media_type=NDJSON)
 
 
 async def move_lines(

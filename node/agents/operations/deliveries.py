@@ -13,7 +13,6 @@ from gossip.cores.profile import Profile
 from gossip.cores.traits import Traits
 from gossip.gossip_context import GossipContext
 from gossip.settings import PPM
-from gossip.wire.hello import KNOWS_USERS
 from node.access.tokens import Permission
 from node.api.inputs import Id, Input
 from node.api.operation import Call, operation, project_label
@@ -41,8 +40,8 @@ class ExplainInput(Input):
 class MatchedInterest(Result):
     """The interest that a memory matches best, or misses least."""
 
-    agent: str | None  # null for a member before 0.7, and for several subscriptions in one
-    # description, shared_memories, private_memories or subscription; null for a member before 0.7
+    agent: str | None  # null for several subscriptions in one
+    # description, shared_memories, private_memories or subscription
     source: str | None
 
 
@@ -166,9 +165,9 @@ def _delivery(
     elif copy == "stored":
         verdict = "stored"
         reason = "it confirmed that it stored a copy"
-    elif memory.user_id is not None and channel and KNOWS_USERS not in channel.hello.features:
+    elif peer in mesh.links.outdated:
         verdict = "outdated"
-        reason = "the memory has a user, and it runs an earlier version"
+        reason = "it runs another version of mnemesh; it fetches what it wants after the upgrade"
     elif model != mesh.replica.model:
         verdict = "other_model"
         reason = f"it embeds with {model}, this node with {mesh.replica.model}"

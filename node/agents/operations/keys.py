@@ -7,21 +7,14 @@ from dataclasses import dataclass
 from node.access.tokens import Permission
 from node.agents import key_changes
 from node.agents.operations.projects import MemberInput, member_of
-from node.api.inputs import Input, NodeName
+from node.api.inputs import Input, NodeName, Nothing
 from node.api.operation import Call, operation
 from node.api.results import Result
 from node.api.route import Route
 
 
 @dataclass(slots=True, kw_only=True)
-class RotateInput(Input):
-    """`allow_outdated` proceeds although some members cannot follow a rotation."""
-
-    allow_outdated: bool = False
-
-
-@dataclass(slots=True, kw_only=True)
-class RotateProjectInput(RotateInput):
+class RotateProjectInput(Input):
     """The project `name`; the key holder `without` does not get the new key."""
 
     name: str
@@ -60,18 +53,14 @@ async def rotate_project_key(call: Call, given: RotateProjectInput) -> KeyHolder
     if given.without is not None:
         without = call.member(given.without, call.services.projects.resolve(given.name))
     project, holders = await key_changes.rotate_project_key(
-        call.services.mesh,
-        call.services.projects,
-        given.name,
-        without,
-        allow_outdated=given.allow_outdated,
+        call.services.mesh, call.services.projects, given.name, without
     )
     return KeyHolders(project.chain.current.hex(), [each.hex() for each in holders])
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/node/rotate-key"), rate="admin")
-async def rotate_node_key(call: Call, given: RotateInput) -> NodeKey:
+async def rotate_node_key(call: Call, given: Nothing) -> NodeKey:
     """Replace the keys that authenticate this node and sign its erasure documents."""
     mesh = call.services.mesh
-    chain = await key_changes.rotate_node_key(mesh, allow_outdated=given.allow_outdated)
+    chain = await key_changes.rotate_node_key(mesh)
     return NodeKey(mesh.replica.node.node_id.hex(), chain.current.hex())

@@ -10,7 +10,6 @@ from pydantic import Field
 
 from gossip.settings import ADDRESS_CHARS
 from node.access.tokens import Permission
-from node.agents.key_changes import check_outdated
 from node.agents.node_names import find_node
 from node.agents.projects import MAX_NAME
 from node.api.inputs import Input, NewName, NodeName, Nothing, described
@@ -91,13 +90,9 @@ class MemberInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class RevokeInput(MemberInput):
-    """A node to exclude from the project `name`. Members delete its memories unless they are kept.
-
-    `allow_outdated` keeps them although members of an earlier version will delete their copies.
-    """
+    """A node to exclude from the project `name`. Its memories go unless they are kept."""
 
     keep_memories: bool = False
-    allow_outdated: bool = False
     dry_run: bool = False
 
 
@@ -276,9 +271,6 @@ async def revoke_node(call: Call, given: RevokeInput) -> NodeRevoked:
         key_holder=node_id in mesh.links.roster.key_holders(project),
         dry_run=given.dry_run,
     )
-    if given.keep_memories and not given.allow_outdated:
-        outdated = {*mesh.links.roster.without_record(project)} - {node_id}
-        check_outdated(mesh, outdated, "delete their copies of its memories all the same")
     if not given.dry_run:
         await projects.revoke(given.name, node_id.hex(), keep_memories=given.keep_memories)
     return result

@@ -20,7 +20,7 @@ from erasure.offline.schema import RecipientStatus
 from erasure.progress import are_confirmed
 from erasure.requests import ErasureStatus, Leftover, LeftoverCause
 from erasure.user_holdings import UserHolder, UserHoldings, read_holdings
-from gossip.drivers.deletions.officer_exchange import NotAnswered, TooOld
+from gossip.drivers.deletions.officer_exchange import NotAnswered
 from node.access.tokens import Permission
 from node.api.operation import Call, project_label
 from node.privacy.members import ask_holdings
@@ -107,11 +107,12 @@ class _Check:
         spooled = await services.store_waiting()
         here = await services.db.read(read_holdings, user.digest, spooled, owner_id=owner_id)
         for node_id, answer in {self._own: here, **answers}.items():
-            if isinstance(answer, UserHoldings | TooOld):
+            is_outdated = node_id in services.mesh.links.outdated
+            if isinstance(answer, UserHoldings):
                 self._online.add(node_id)
             if not isinstance(answer, NotAnswered):
                 found += self._of_answer(node_id, answer, user, is_limited=owner_id is not None)
-            elif node_id not in self._unconfirmed or isinstance(answer, TooOld):
+            elif node_id not in self._unconfirmed or is_outdated:
                 found.append(self._unanswered(node_id, answer))
         for each in former:
             if each.project.project_id in projects or each.node_id in self._expelled:
@@ -196,10 +197,11 @@ class _Check:
 
     def _unanswered(self, node_id: NodeId, error: NotAnswered) -> Leftover:
         name = self._name(node_id)
-        text = f"The node {name} may have data for this user: {error}."
-        if isinstance(error, TooOld):
-            remedy = f"Upgrade that node and check the erasure again. {_on_its_node(name)}"
+        if node_id in self._services.mesh.links.outdated:
+            text = f"The node {name} may have data for this user: it runs another version."
+            remedy = "Upgrade both nodes to the same version, and check the erasure again."
             return Leftover("outdated", text, remedy, node_id)
+        text = f"The node {name} may have data for this user: {error}."
         remedy = "Check the erasure again when that node is online."
         return Leftover("unanswered", text, remedy, node_id)
 

@@ -6,7 +6,7 @@ from datetime import timedelta, timezone
 
 import numpy as np
 
-from gossip.wire.messages import Ask, AskInWords
+from gossip.wire.messages import Ask
 from node.search.context import SearchContext
 from node.search.mesh.filter_pairs import read_filters, read_user
 from node.search.prepared_query import PreparedQuery
@@ -61,7 +61,7 @@ async def search_shared(context: SearchContext, asked: Ask) -> dict[MemoryId, tu
         # The peer may want the whole conversation. Otherwise it drops the weak hits itself.
         keeps_weak=filters.sequence is not None and filters.source_type == TURN,
     )
-    if isinstance(asked, AskInWords):
+    if asked.text:
         zone = timezone(timedelta(seconds=asked.utc_offset_s))
         now = (EPOCH + timedelta(milliseconds=asked.now_ms)).astimezone(zone)
         prepared = read_question(context, prepared, asked.text, now)

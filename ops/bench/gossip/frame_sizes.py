@@ -16,7 +16,7 @@ from gossip.cores.roster import MemberRecord
 from gossip.drivers.links.tls import client_context, server_context
 from gossip.wire import messages as wire
 from gossip.wire.frames import HEADER_BYTES
-from gossip.wire.hello import FEATURES, PROTOCOL_VERSION
+from gossip.wire.hello import PROTOCOL_VERSION
 from storage.identity import clock, records
 from storage.identity.keyring import KeyStore
 from storage.signers.peer_keys import KeyProof
@@ -26,6 +26,7 @@ SEGMENT: Final = 52
 MSS: Final = 1_448
 TLS_RECORD: Final = 22
 AGENTS: Final = 4  # on each node
+INTERESTS: Final = 16  # in a profile
 DIM: Final = 256
 
 _ID, _KEY, _SIG = bytes(16), bytes(32), bytes(64)
@@ -33,7 +34,7 @@ _HLC: Final = clock.from_millis(1_800_000_000_000)
 _SEQ: Final = 1_000_000
 REPAIR_ROUND: Final[dict[wire.Message, wire.Message]] = {
     wire.TombPull(_ID, _SEQ, _SEQ): wire.TombIds(_ID, _SEQ, (), _SEQ, True, True),
-    wire.PullSince(_ID, _HLC, _SEQ, False): wire.PageSince(_ID, _SEQ, (), (), _SEQ, True, False),
+    wire.PullSince(_ID, _HLC, _SEQ): wire.PageSince(_ID, _SEQ, (), b"", (), _SEQ, True, False),
 }
 """The requests of a repair that finds nothing, and their answers."""
 
@@ -77,12 +78,21 @@ def measure() -> Sizes:
         signed(KeyProof(erasure=_KEY, ledger=_KEY, by_erasure=_SIG, by_ledger=_SIG)),
         signed(records.NodeCard(node=_ID, erasure=_KEY, ledger=_KEY, hlc=stamp)),
     )
-    entries = (profile.ProfileEntry(_ID, b"\x01" * DIM, -30_000),) * profile_format.SIMPLE_ENTRIES
+    entries = (profile.ProfileEntry(_ID, b"\x01" * DIM, -30_000),) * INTERESTS
     body = profile_format.encode(profile.Profile(_ID, entries, 400_000, model, _HLC, _ID))
     version = wire.ProfileVersions(_ID, ((_ID, _HLC),))
     opening: list[wire.Message] = [
         wire.Hello(
-            PROTOCOL_VERSION, FEATURES, _ID, "m" * 32, _ID, ((_ID, 9, _KEY),), (model,), False
+            proto=PROTOCOL_VERSION,
+            release="0.10.0",
+            run_id=_ID,
+            node_id=_ID,
+            mesh_id="m" * 32,
+            nonce=_ID,
+            projects=((_ID, 9, _KEY),),
+            models=(model,),
+            quarantined=False,
+            has_rotated_key=False,
         ),
         wire.Accepted(_ID),
         wire.MemberRecords((member,)),

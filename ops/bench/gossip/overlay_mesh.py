@@ -196,7 +196,7 @@ class OverlayMesh:
         self._tell(node, detector.FrameReceived(peer))
         match message:
             case Ping():
-                self._send(node, peer, Pong(message.seq, EPOCH_MS + self.ms, quarantined=False))
+                self._send(node, peer, Pong(message.seq, EPOCH_MS + self.ms))
             case LinkState():
                 node.overlay.told(peer, message.use)
             case Presences():

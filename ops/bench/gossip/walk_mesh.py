@@ -38,7 +38,7 @@ from gossip.cores.walk_events import (
     WalkDiff,
 )
 from gossip.settings import GossipSettings
-from gossip.wire.messages import Hop
+from gossip.wire.messages import Branch
 from storage.identity import clock
 
 DIM: Final = 32
@@ -179,7 +179,7 @@ class WalkMesh:
         self._handle(node, StartWalk(diff, self._facts(node, diff)))
         return diff
 
-    def inject(self, sender: bytes, to: bytes, diff: WalkDiff, hop: Hop) -> None:
+    def inject(self, sender: bytes, to: bytes, diff: WalkDiff, hop: Branch) -> None:
         """Put a frame on a link, whatever its header says."""
         self.diffs[diff.diff_id] = diff
         self._push(self.now + 1, to, ("copy", sender, diff.diff_id, hop))

@@ -304,13 +304,9 @@ async def unpurged(tx: Tx, no_notice_since: datetime, limit: int) -> list[Memory
     return [row["memory_id"] for row in rows]
 
 
-async def page(
-    tx: Tx, project_id: ProjectId, after: int, limit: int, *, with_users: bool = True
-) -> list[tuple[int, bytes]]:
+async def page(tx: Tx, project_id: ProjectId, after: int, limit: int) -> list[tuple[int, bytes]]:
     """(recv_seq, signed record) of tombstones, withdrawals and fences of a project, in order."""
-    rows = await tx.fetch(
-        SQL.page, project_id=project_id, after=after, limit=limit, with_users=with_users
-    )
+    rows = await tx.fetch(SQL.page, project_id=project_id, after=after, limit=limit)
     return [(row["recv_seq"], row["wire"]) for row in rows]
 
 

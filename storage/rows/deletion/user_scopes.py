@@ -307,16 +307,6 @@ async def lost_intents(tx: Tx) -> list[LostIntent]:
     return [LostIntent(*row) for row in await tx.fetch(SQL.unknown_intents)]
 
 
-async def set_knows_users(tx: Tx, peer_id: NodeId, *, knows_users: bool) -> None:
-    """Record whether a peer's release has users."""
-    await tx.execute(SQL.set_knows_users, peer_id=peer_id, knows_users=knows_users)
-
-
-async def without_users(tx: Tx, nodes: Collection[NodeId]) -> list[NodeId]:
-    """Those of the nodes whose release had no users when they last connected."""
-    return [row["peer_id"] for row in await tx.fetch(SQL.without_users, nodes=list(nodes))]
-
-
 def stored_scope(
     kind: str | None, owner_id: bytes | None, digest: bytes | None
 ) -> UserScope | None:

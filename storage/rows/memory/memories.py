@@ -380,30 +380,6 @@ async def with_vectors(tx: Tx, ids: Sequence[MemoryId], model: str) -> list[Stor
     return [StoredMemory(from_row(row), row["vector"]) for row in rows]
 
 
-async def unannounced(
-    tx: Tx,
-    project_id: ProjectId,
-    node_id: NodeId,
-    peer_id: NodeId,
-    model: str,
-    now: datetime,
-    after: bytes,
-    limit: int,
-) -> list[StoredMemory]:
-    """Shared local memories after `after` that have no diff and that the peer does not store."""
-    rows = await tx.fetch(
-        SQL.unannounced,
-        project_id=project_id,
-        node_id=node_id,
-        peer_id=peer_id,
-        model=model,
-        now=now,
-        after=after,
-        limit=limit,
-    )
-    return [StoredMemory(from_row(row), row["vector"]) for row in rows]
-
-
 async def load_order(tx: Tx, model: str, now: datetime, limit: int) -> list[MemoryId]:
     """Ids of unexpired live rows with vectors in the order in which the hot graph loads them.
 

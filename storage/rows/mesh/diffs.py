@@ -21,8 +21,6 @@ from storage.postgres.queries import load
 from storage.rows.memory.memories import StoredMemory, from_row
 
 SQL = load("diffs")
-START = (0, b"")
-"""The cursor before the first diff."""
 
 
 class DiffRow(msgspec.Struct, frozen=True):
@@ -61,18 +59,6 @@ class SignedDiff(msgspec.Struct, frozen=True):
     model: str
     q8: bytes
     expires_at: datetime
-
-
-class DiffSummary(NamedTuple):
-    """The columns by which repair (anti-entropy) finds the diffs that a peer lacks."""
-
-    diff_id: bytes
-    hlc: Hlc
-    q8: bytes
-    model: str
-    memory_id: MemoryId
-    kind: str
-    of_user: bool  # the memory belongs to an end user
 
 
 class WaitingDiff(NamedTuple):
@@ -116,46 +102,6 @@ async def of_versions(tx: Tx, versions: Mapping[MemoryId, Hlc]) -> dict[MemoryId
     """The id of a diff for each of these versions that has any."""
     rows = await tx.fetch(SQL.of_versions, ids=[*versions], versions=[*versions.values()])
     return {row["memory_id"]: row["diff_id"] for row in rows}
-
-
-async def page(
-    tx: Tx, project_id: ProjectId, after: tuple[Hlc, bytes], limit: int, with_users: bool = True
-) -> list[DiffSummary]:
-    """Diffs of a project after an (hlc, id) cursor, without those of tombstoned memories."""
-    rows = await tx.fetch(
-        SQL.page,
-        project_id=project_id,
-        after_hlc=after[0],
-        after_id=after[1],
-        limit=limit,
-        with_users=with_users,
-    )
-    return [DiffSummary(*row) for row in rows]
-
-
-async def full_page(
-    tx: Tx,
-    project_id: ProjectId,
-    after: tuple[Hlc, bytes],
-    limit: int,
-    peer_id: NodeId,
-    kept_since: Hlc,
-    now: datetime,
-    with_users: bool = True,
-) -> list[DiffSummary]:
-    """As `page`, with the kept diffs of copies, except those of the peer's own memories."""
-    rows = await tx.fetch(
-        SQL.full_page,
-        project_id=project_id,
-        after_hlc=after[0],
-        after_id=after[1],
-        limit=limit,
-        peer_id=peer_id,
-        kept_since=kept_since,
-        with_users=with_users,
-        now=now,
-    )
-    return [DiffSummary(*row) for row in rows]
 
 
 async def of_other_models(

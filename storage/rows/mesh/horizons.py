@@ -36,12 +36,9 @@ async def note_joined(tx: Tx, project_id: ProjectId, now_ms: int) -> None:
     await tx.execute(SQL.note_joined, project_id=project_id, now_ms=now_ms)
 
 
-async def note_synced(tx: Tx, project_id: ProjectId, peer_id: NodeId | None, now_ms: int) -> None:
-    """Record a pull of deletions; `peer_id` is None for a peer that checks no positions."""
-    if peer_id is not None:
-        await tx.execute(
-            SQL.note_synced_with, peer_id=peer_id, project_id=project_id, now_ms=now_ms
-        )
+async def note_synced(tx: Tx, project_id: ProjectId, peer_id: NodeId, now_ms: int) -> None:
+    """Record a pull of a peer's deletions."""
+    await tx.execute(SQL.note_synced_with, peer_id=peer_id, project_id=project_id, now_ms=now_ms)
     await tx.execute(SQL.note_synced, project_id=project_id, now_ms=now_ms)
 
 

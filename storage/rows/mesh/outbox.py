@@ -128,13 +128,11 @@ async def next_retry(tx: Tx, peer: NodeId, now: datetime) -> datetime | None:
     return found
 
 
-async def ready(
-    tx: Tx, peer: NodeId, now: datetime, limit: int, *, with_users: bool = True
-) -> list[OutboxItem]:
+async def ready(tx: Tx, peer: NodeId, now: datetime, limit: int) -> list[OutboxItem]:
     """Due frames for a peer, by priority. A sent frame is due again after its retry time."""
     return [
         OutboxItem(**dict(row))
-        for row in await tx.fetch(SQL.ready, peer=peer, now=now, limit=limit, with_users=with_users)
+        for row in await tx.fetch(SQL.ready, peer=peer, now=now, limit=limit)
     ]
 
 

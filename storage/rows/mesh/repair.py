@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection, Sequence
-from datetime import datetime
 from typing import NamedTuple
 
 import msgspec
@@ -98,13 +97,9 @@ async def stored_records(tx: Tx, ids: Sequence[bytes]) -> set[bytes]:
     return {row["id"] for row in await tx.fetch(SQL.stored_records, ids=list(ids))}
 
 
-async def records(
-    tx: Tx, ids: Collection[bytes], projects: Collection[ProjectId], with_users: bool
-) -> list[bytes]:
+async def records(tx: Tx, ids: Collection[bytes], projects: Collection[ProjectId]) -> list[bytes]:
     """The signed deletion records of these projects by id, in the order of their arrival."""
-    rows = await tx.fetch(
-        SQL.records, ids=list(ids), projects=list(projects), with_users=with_users
-    )
+    rows = await tx.fetch(SQL.records, ids=list(ids), projects=list(projects))
     return [row["wire"] for row in rows]
 
 
@@ -126,14 +121,11 @@ async def diffs_since(
     node_id: NodeId,
     peer_id: NodeId,
     fresh_hlc: Hlc,
-    kept_since: Hlc,
-    now: datetime,
-    with_users: bool,
-    model: str | None,
+    model: str,
 ) -> list[NumberedDiff]:
-    """The next diffs of a project; `kept_since` limits those that have expired.
+    """The next diffs of a project for a peer with this `model`.
 
-    Only those since `fresh_hlc` can be in flight. `model` is that of a peer that embeds texts.
+    Only those since `fresh_hlc` can be in flight.
     """
     rows = await tx.fetch(
         SQL.diffs_since,
@@ -144,9 +136,6 @@ async def diffs_since(
         peer_id=peer_id,
         node_id=node_id,
         fresh_hlc=fresh_hlc,
-        kept_since=kept_since,
-        now=now,
-        with_users=with_users,
         model=model,
     )
     return [NumberedDiff(*row) for row in rows]

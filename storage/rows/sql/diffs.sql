@@ -21,34 +21,6 @@ FROM diffs WHERE diff_id = ANY (:ids::bytea[]);
 SELECT g.memory_id, d.diff_id FROM unnest(:ids::bytea[], :versions::bigint[]) AS g (memory_id, version),
 LATERAL (SELECT diff_id FROM diffs WHERE memory_id = g.memory_id AND hlc = g.version LIMIT 1) d;
 
--- name: page
--- Diffs of a project after an (hlc, id) cursor, kept ones and those of tombstoned memories left out.
-SELECT d.diff_id, d.hlc, d.q8, d.model, d.memory_id, d.kind,
-       coalesce((SELECT u.user_id IS NOT NULL FROM memories u WHERE u.id = d.memory_id), false) AS of_user
-FROM diffs d
-WHERE d.project_id = :project_id AND d.drop_after < 'infinity'
-  AND (d.hlc, d.diff_id) > (:after_hlc, :after_id::bytea)
-  AND (:with_users OR NOT EXISTS (SELECT FROM memories u WHERE u.id = d.memory_id AND u.user_id IS NOT NULL))
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id AND t.memory_id <= d.memory_id)
-ORDER BY d.hlc, d.diff_id
-LIMIT :limit;
-
--- name: full_page
--- As `page`, with the kept diffs since a timestamp, except those of the peer's own memories.
-SELECT d.diff_id, d.hlc, d.q8, d.model, d.memory_id, d.kind,
-       coalesce((SELECT u.user_id IS NOT NULL FROM memories u WHERE u.id = d.memory_id), false) AS of_user
-FROM diffs d
-WHERE d.project_id = :project_id
-  AND (d.hlc, d.diff_id) > (:after_hlc, :after_id::bytea)
-  AND (:with_users OR NOT EXISTS (SELECT FROM memories u WHERE u.id = d.memory_id AND u.user_id IS NOT NULL))
-  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id AND t.memory_id <= d.memory_id)
-  AND (d.drop_after < 'infinity'
-       OR (d.hlc >= :kept_since AND d.origin_node <> :peer_id
-           AND EXISTS (SELECT FROM live_rows m
-                       WHERE m.id = d.memory_id AND m.hlc = d.hlc AND memory_shared(m, :project_id, :now))))
-ORDER BY d.hlc, d.diff_id
-LIMIT :limit;
-
 -- name: of_other_models
 -- Memories of this node, after an id, whose current version is signed only with a vector of another model.
 SELECT m.*, e.vector, EXISTS (SELECT FROM diffs d WHERE d.memory_id = m.id AND d.kind = 'revise') AS is_revision

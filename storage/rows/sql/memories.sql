@@ -160,16 +160,6 @@ SELECT count(*) FROM (
 SELECT m.*, e.vector FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
 WHERE m.id = ANY (:ids::bytea[]);
 
--- name: unannounced
--- Shared memories of this node that have no diff and that the peer does not store, after an id.
-SELECT m.*, e.vector FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
-WHERE memory_shared(m, :project_id, :now) AND m.origin_node = :node_id AND m.announced_at IS NOT NULL
-  AND m.id::bytea > :after::bytea
-  AND NOT EXISTS (SELECT FROM diffs d WHERE d.memory_id = m.id)
-  AND NOT EXISTS (SELECT FROM holders h
-                  WHERE h.memory_id = m.id AND h.peer_id = :peer_id AND h.state = 'stored')
-ORDER BY m.id LIMIT :limit;
-
 -- name: loaded_first
 -- Ids of unexpired live rows with vectors, concatenated: kinds that are never evicted, then the
 -- rows that were recalled, by how often.

@@ -30,14 +30,9 @@ VALUES (:topic, :peer, :project_id, :subject, :body, :priority, :now, :now)
 RETURNING id;
 
 -- name: ready
--- Due frames for a peer, by priority and age. Those of a user's erasure wait until the peer runs a
--- release with users.
+-- Due frames for a peer, by priority and age.
 SELECT id, topic, peer, project_id, subject, body, attempts FROM outbox o
 WHERE peer = :peer AND state IN ('ready', 'sent') AND not_before <= :now
-  AND (:with_users OR NOT EXISTS (
-      SELECT FROM erasures e JOIN scopes s ON s.scope_id = e.scope_id AND s.kind = 'user'
-      WHERE e.erasure_id = coalesce((SELECT d.erasure_id FROM erasure_documents d WHERE d.sha256 = o.subject),
-                                    encode(o.subject, 'escape'))))
 ORDER BY priority, id LIMIT :limit;
 
 -- name: mark_sent

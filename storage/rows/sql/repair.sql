@@ -41,7 +41,7 @@ SELECT r.wire FROM unnest(:ids::bytea[]) AS id CROSS JOIN LATERAL (
     (SELECT recv_seq, wire, ARRAY[project_id::bytea] FROM withdrawals WHERE record_id(wire) = id LIMIT 1)
     UNION ALL
     (SELECT recv_seq, wire, projects::bytea[] FROM fences
-     WHERE record_id(wire) = id AND (:with_users OR scope_kind <> 'user') LIMIT 1)
+     WHERE record_id(wire) = id LIMIT 1)
 ) r
 WHERE r.projects && :projects::bytea[]
 ORDER BY r.recv_seq;
@@ -53,17 +53,13 @@ SELECT p.project_id, coalesce((SELECT max(seq) FROM diffs d WHERE d.project_id =
 FROM (SELECT DISTINCT project_id FROM members) p;
 
 -- name: diffs_since
--- A project's diffs in a range of numbers. Not listed are those of tombstoned memories, and the kept
--- diffs of copies from before `kept_since` or of the peer's own memories. A memory that is signed only
--- for other models than `model` comes with this node's vector.
+-- A project's diffs in a range of numbers. Not listed are those of tombstoned memories, and the expired
+-- ones that are kept for copies. A memory that is signed only for other models than `model` comes with
+-- this node's vector.
 SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.hlc, d.kind,
        stored.user_id IS NOT NULL AS of_user, coalesce(stored.is_binding, false) AS is_binding,
-       (:with_users OR stored.user_id IS NULL)
-       AND (SELECT true FROM tombstones t WHERE t.memory_id = d.memory_id LIMIT 1) IS NULL
-       AND (d.drop_after < 'infinity'
-            OR (d.hlc >= :kept_since AND d.origin_node <> :peer_id
-                AND EXISTS (SELECT FROM live_rows m
-                            WHERE m.id = d.memory_id AND m.hlc = d.hlc AND memory_shared(m, :project_id, :now)))) AS is_listed,
+       d.drop_after < 'infinity'
+       AND (SELECT true FROM tombstones t WHERE t.memory_id = d.memory_id LIMIT 1) IS NULL AS is_listed,
        {in_flight} AS is_in_flight,
        CASE WHEN d.model <> :model::text THEN (
            SELECT e.vector FROM embeddings e

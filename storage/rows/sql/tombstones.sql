@@ -183,7 +183,6 @@ SELECT recv_seq, wire FROM (
      WHERE project_id = :project_id AND recv_seq > :after ORDER BY recv_seq LIMIT :limit)
     UNION ALL
     SELECT recv_seq, wire FROM fences WHERE recv_seq > :after AND :project_id = ANY (projects)
-        AND (:with_users OR scope_kind <> 'user')
 ) records
 ORDER BY recv_seq LIMIT :limit;
 

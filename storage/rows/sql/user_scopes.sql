@@ -119,15 +119,6 @@ WHERE NOT EXISTS (SELECT FROM erasures e WHERE e.erasure_id = i.entry ->> 'erasu
                   AND (s.kind <> 'user' OR s.closed_epoch >= (i.entry ->> 'epoch')::integer))
 ORDER BY i.seq;
 
--- name: set_knows_users
--- Record whether a peer's release has users.
-INSERT INTO peers (peer_id, knows_users) VALUES (:peer_id, :knows_users)
-ON CONFLICT (peer_id) DO UPDATE SET knows_users = excluded.knows_users;
-
--- name: without_users
--- Those of the given peers whose release had no users when they last connected.
-SELECT peer_id FROM peers WHERE peer_id = ANY (:nodes::bytea[]) AND NOT knows_users ORDER BY peer_id;
-
 -- name: plan_summaries
 -- Summaries of the clusters that contain one of the user's memories.
 WITH RECURSIVE touched AS (

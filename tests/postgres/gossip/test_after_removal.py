@@ -16,7 +16,7 @@ from gossip import service
 from gossip.drivers.members import membership
 from gossip.drivers.members.access_exchange import AccessExchange
 from gossip.drivers.members.membership import Membership
-from gossip.wire.messages import Ack, AckStatus, AclPage, AclPull, Cards, Copy, Hop, Tombs, TombsAck
+from gossip.wire.messages import AckStatus, AclPage, AclPull, Cards, Copy, Tombs, TombsAck
 from node.memory import modify as modifying
 from node.memory.modify import Changes
 from storage.identity.access_list import AccessList
@@ -27,6 +27,7 @@ from storage.rows.mesh import registry
 from tests.support.hostile_member import HostileMember
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
+from tests.support.walk_copies import verdict
 
 pytestmark = pytest.mark.slow
 
@@ -206,9 +207,8 @@ async def test_an_old_version_stays_away_after_tombstones_were_collected(
     await b.context.db.transact(retention.collect_tombstones, b.id, oldest, 1_000)
     await liar.start(gossiping=False)
     channel = await liar.dial(b)
-    await channel.send(Copy(kept["body"], kept["sig"], Hop(0, 0, 0, 0, 0, ()), True))
-    while not isinstance(answer := await channel.receive(), Ack):
-        continue
+    await channel.send(Copy(kept["body"], kept["sig"]))
+    answer = await verdict(channel)
     assert answer.status is AckStatus.REFUSED
     assert not await b.has(memory.id)
 
@@ -229,7 +229,7 @@ async def test_a_withdrawal_ends_no_memory_of_another_agent(
     await liar.start(gossiping=False)
     member = HostileMember(liar, (home,), project, planter, victim, memory)
     channel = await liar.dial(home)
-    await channel.send(Tombs((member.withdrawal(member.key),), 0))
+    await channel.send(Tombs((member.withdrawal(member.key),)))
     while not isinstance(answer := await channel.receive(), TombsAck):
         continue
     assert [reason for _, reason in answer.refused] == ["void"]

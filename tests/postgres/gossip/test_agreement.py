@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 
 from gossip.cores import comparison
-from gossip.wire.hello import COMPARES, FEATURES
 from node.admin import restore
 from node.memory import forget as ending
 from node.memory.modify import Changes, modify
@@ -21,7 +20,6 @@ from tests.support.mesh import until
 
 pytestmark = pytest.mark.slow
 
-EARLIER = tuple(each for each in FEATURES if each != COMPARES)
 OLD, NEW, KEY = "the door code is 1111", "the door code is 2222", "the key lies under the mat"
 
 
@@ -89,28 +87,6 @@ async def test_a_restored_member_gets_back_what_its_peers_hold(aged, keep_all, i
     await modify(ann.node.context, ann.agent, hidden, Changes(visibility=Visibility.GLOBAL))
     await server.holds(*lasting, KEY)
     assert KEY in {hit.memory.content for hit in (await found_by(ann, KEY)).hits}
-
-
-async def test_members_that_diverged_under_an_earlier_release_heal_after_the_upgrade(aged):
-    server, ann = [await aged.join(name, features=EARLIER) for name in ("server", "ann")]
-    await ann.in_step()
-    image = await aged.image(ann)
-    await aged.start(ann)
-    await ann.write(KEY)
-    await server.holds(KEY)
-    await aged.roll_back(ann, image)
-    await aged.wait(8)
-    await aged.start(ann)
-    await ann.in_step()
-    assert await ann.texts() == set()
-    assert ann.node.mesh.agreement.with_member(server.node.id) is None
-
-    for each in (ann, server):
-        await aged.stop(each)
-        each.node.features = FEATURES
-        await aged.start(each)
-
-    await ann.holds(KEY)
 
 
 async def test_the_routine_comparison_finds_one_lost_copy_among_many(aged, monkeypatch):

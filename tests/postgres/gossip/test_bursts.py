@@ -11,19 +11,18 @@ import trio
 
 from gossip import views
 from gossip.cores import bursts
-from gossip.cores.limits import PeerGrade
 from gossip.drivers.copies import copy_sender, walk_starts
 from gossip.drivers.copies.copy_exchange import CopyExchange
 from gossip.drivers.copies.inbound import trusted_diff
 from gossip.drivers.copies.walk_driver import Arrival, WalkDriver
 from gossip.settings import AckSettings, MembershipSettings
-from gossip.wire.hello import BATCHES, FEATURES
-from gossip.wire.messages import Acks, AckStatus, Hop
+from gossip.wire.messages import Acks, AckStatus
 from storage.identity.record_verification import open_card
 from storage.model import AgentProfile, MemoryId, NodeId, ReadPolicy
 from storage.rows.mesh import registry
 from tests.support.memory import lit
 from tests.support.mesh import SLOW_REPAIR, MeshNode, Town, until
+from tests.support.walk_copies import LEAF
 
 ROSES = "roses garden soil"
 PATIENT = replace(
@@ -144,21 +143,6 @@ async def test_a_stalled_peer_does_not_hold_back_the_others(
     assert a.mesh.walks.backlog() == {b.id: 60 - WINDOW}
 
 
-async def test_a_peer_without_batches_is_served_within_its_limits_and_serves_others(
-    town: Town,
-) -> None:
-    limits = replace(PATIENT.limits, peer_diffs_per_s=50, peer_diffs_burst=200)
-    features = tuple(each for each in FEATURES if each != BATCHES)
-    a = await town.node("a", settings=PATIENT)
-    old = await town.node("old", settings=replace(PATIENT, limits=limits), features=features)
-    writer = await gardeners(town, a, old)
-    await arrive(await a.remember_many(writer, texts(30)), old)
-    theirs = await old.agent("writer", ROSES, writer.project_id or b"")
-    await arrive(await old.remember_many(theirs, texts(30)), a)
-    assert old.count("refused_total") == 0
-    assert old.mesh.replica.grade(a.id) is PeerGrade.FULL
-
-
 async def test_interested_members_beyond_the_fanout_get_one_copy_from_another(town: Town) -> None:
     nodes = [await town.node(name, settings=replace(PATIENT, fanout=1)) for name in "abc"]
     writer = await gardeners(town, *nodes)
@@ -224,8 +208,8 @@ async def test_a_batch_stores_all_but_its_deleted_and_erased_memories(town: Town
         f"UPDATE scopes SET closed_epoch = 1, open_epoch = NULL WHERE ext_id = {lit(erased.id)}"
     )
 
-    hop, now = Hop(0, 1, 0, 0, 0, ()), b.mesh.replica.mono_ms()
-    arrivals = [Arrival(each, hop, now, each.record.content) for each in (*inbounds, inbounds[0])]
+    now = b.mesh.replica.mono_ms()
+    arrivals = [Arrival(each, LEAF, now, each.record.content) for each in (*inbounds, inbounds[0])]
     acks, stored = await b.mesh.walks.receive(a.id, arrivals)
     answers = {ack.diff_id: ack.reason or ack.status for ack in acks}
     assert [answers[each.diff_id] for each in inbounds] == [

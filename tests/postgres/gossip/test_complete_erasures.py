@@ -12,7 +12,6 @@ from erasure import driver, requests
 from erasure.offline.glossary import DATA_MAY_BE_LEFT
 from erasure.offline.schema import REVOKED_EARLIER
 from gossip.cores import limits
-from gossip.wire.hello import FEATURES, TELLS_HOLDERS
 from mnemesh import Refused, open_client
 from mnemesh.client.address import SOCKET
 from node.agentport import listener
@@ -174,15 +173,6 @@ async def test_a_member_that_is_away_never_counts_as_empty(town: Town) -> None:
 
     await until(is_complete, "the erasure at the office")
     assert await rows_of_ann(office) == 0
-
-
-async def test_a_member_that_is_too_old_to_say_never_counts_as_empty(town: Town) -> None:
-    earlier = tuple(each for each in FEATURES if each != TELLS_HOLDERS)
-    lab, _ = await pair(town, features=earlier)
-    done = await (await team_on(lab)).erase_user(ANN)
-    assert (done.confirmed, done.complete) == (True, False)
-    assert places(done) == [("outdated", "office", None)]
-    assert not done.leftovers[0].known
 
 
 async def test_a_member_tells_nothing_of_a_user_outside_the_shared_projects(town: Town) -> None:

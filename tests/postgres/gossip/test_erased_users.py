@@ -12,7 +12,6 @@ from erasure import bundle, requests
 from erasure.offline.report import Verdict
 from gossip.drivers.copies import repair
 from gossip.drivers.copies.inbound import trusted_diff
-from gossip.wire.hello import FEATURES, KNOWS_USERS
 from storage.model import Memory, Scope, ScopeKind, Visibility
 from storage.rows.mesh import diffs
 from storage.user_scope import UserScope
@@ -93,21 +92,3 @@ async def test_copies_from_a_node_that_missed_the_fence_do_not_survive(
     await closed(a, begun.erasure_id)
     await until(partial(a.tombstoned, newer.id), "the tombstone of the newer copy")
     assert (await marks_on(a), await marks_on(b)) == ([], [])
-
-
-async def test_a_peer_without_users_gets_nothing_and_is_listed_as_not_asked(town: Town) -> None:
-    features = tuple(each for each in FEATURES if each != KNOWS_USERS)
-    a, old = await town.node("a"), await town.node("old", features=features)
-    team = await town.join("p", a, old)
-    support = await a.agent("support", "tea", team)
-    await a.linked(old)
-    await a.remember(support, "Ann likes tea", user_id=ANN)
-    user = UserScope.of(Scope(ScopeKind.AGENT, support.id), ANN)
-    done = await requests.erase(a.services.erasure, request(user))
-    assert (done.state, done.recipients) == ("closed", ())
-    assert any(old.id.hex() in each for each in predicate(done.certificate)["not_covered"])
-
-    await old.stop()
-    await old.start()
-    await old.linked(a)
-    assert await old.rows("SELECT FROM fences") == []

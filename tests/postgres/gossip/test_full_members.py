@@ -10,7 +10,6 @@ import pytest
 import trio
 
 from gossip.service import Ticks
-from gossip.wire.hello import COMPARES, FEATURES, FULL_PROFILES
 from node.access.authority import TRUSTED_LOCAL
 from node.agents.operations.deliveries import ExplainInput, explain_delivery
 from node.api.operation import Call
@@ -27,7 +26,6 @@ __all__ = ["walks_only"]
 pytestmark = pytest.mark.slow
 
 ROSES = "roses garden soil"
-RELEASE_6 = tuple(each for each in FEATURES if each not in (COMPARES, FULL_PROFILES))
 URGENT = Filters(tags=frozenset({"urgent"}))
 
 
@@ -146,9 +144,8 @@ async def test_an_edit_that_leaves_the_subject_is_heard_by_who_heard_the_origina
         assert [each.memory.content for each in await feed.read(1)] == ["never mind"]
 
 
-@pytest.mark.parametrize("features", [FEATURES, RELEASE_6], ids=["current", "0.6"])
-async def test_forty_agents_are_served(town: Town, features: tuple[str, ...]) -> None:
-    two = await pair(town, {"features": features})
+async def test_forty_agents_are_served(town: Town) -> None:
+    two = await pair(town)
     subjects = [f"alpha{number} beta{number}" for number in range(40)]
     for subject in subjects:
         await two.member.services.registry.put(
@@ -159,16 +156,6 @@ async def test_forty_agents_are_served(town: Town, features: tuple[str, ...]) ->
     for subject, memory in zip(subjects, news, strict=True):
         agent = two.member.services.agents.named(subject)
         assert memory.content in await read_all(Feed(two.member.context, lambda a=agent: a, 0))
-
-
-async def test_a_subscription_gets_the_memories_of_an_earlier_release(town: Town) -> None:
-    two = await pair(town, {"features": RELEASE_6})
-    feed = await two.watch(None, filters=URGENT)
-    await two.home.remember(two.writer, "violins need rosin")
-    urgent = await two.home.remember(two.writer, "a crane has fallen", tags=("urgent",))
-    await two.arrives(urgent)
-    assert await read_all(feed) == [urgent.content]
-    assert not two.home.mesh.replica.profiles.get(two.member.id, two.project).is_full
 
 
 @pytest.mark.parametrize("keep_users", [True, False])

@@ -15,7 +15,7 @@ from erasure.tombstone import sign_tombstone
 from gossip.cores.digest import MemberDigest
 from gossip.drivers.copies import inbound
 from gossip.drivers.links.channel import PeerChannel
-from gossip.wire.messages import Ack, Cards, Message, Tombs, TombsAck
+from gossip.wire.messages import Cards, Message, Tombs, TombsAck
 from node.memory import forget as ending
 from node.memory import modify as modifying
 from node.memory.modify import Changes
@@ -37,6 +37,7 @@ from tests.support.ask_cores import digest
 from tests.support.hostile_member import ATTACKS, HostileMember
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
+from tests.support.walk_copies import verdict, walking
 
 pytestmark = pytest.mark.slow
 
@@ -143,12 +144,12 @@ async def test_one_frame_censors_no_memory_that_has_not_arrived(
     member = HostileMember(liar, (peer,), project, planter, victim, memory)
     channel = await liar.dial(peer)
     own = member.handle(planter.id)
-    await channel.send(Tombs((member.tombstone(member.key, agent=own, home=liar.id),), 0))
+    await channel.send(Tombs((member.tombstone(member.key, agent=own, home=liar.id),)))
     answer = await _heard(channel, TombsAck)
     assert (len(answer.ids), len(answer.refused)) == ((1, 0) if version == 4 else (0, 1))
     if version == 8:
-        await channel.send(await member.copy(member.key, memory=memory.id))
-        assert (await _heard(channel, Ack)).reason == "malformed"
+        await channel.send(walking(*await member.signed_diff(member.key, memory=memory.id)))
+        assert (await verdict(channel)).reason == "malformed"
     await channel.aclose()
 
     await home.start()
@@ -176,7 +177,7 @@ async def test_an_id_of_version_4_is_taken_by_the_first_memory_that_arrives(
     await liar.start(gossiping=False)
     member = HostileMember(liar, (peer,), project, planter, victim, memory)
     channel = await liar.dial(peer)
-    await channel.send(await member.copy(member.key, memory=memory.id))
+    await channel.send(walking(*await member.signed_diff(member.key, memory=memory.id)))
     await until(lambda: _has(peer, memory), "the planted one is here")
     await home.stop()
     await home.start()
@@ -230,7 +231,7 @@ async def test_what_a_member_vouches_for_is_bounded_and_its_memories_go_with_it(
     await until(lambda: _equals(a, count, 5), "no more than the limit")
     member = HostileMember(guest, (a,), project, planter, writer, kept)
     for home in (guest.id, a.id):  # the fences that claim another home count for none
-        await channel.send(Tombs(tuple(_ended(member, home) for _ in range(10)), 0))
+        await channel.send(Tombs(tuple(_ended(member, home) for _ in range(10))))
         answer = await _heard(channel, TombsAck)
         assert len(answer.ids) == (5 if home == guest.id else 0)
     fences = "SELECT count(*) FROM fences"

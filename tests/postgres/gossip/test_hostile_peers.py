@@ -16,7 +16,7 @@ from gossip.cores.limits import PeerGrade
 from gossip.drivers.links.channel import PeerChannel
 from gossip.settings import AckSettings
 from gossip.wire.messages import (
-    Ack,
+    Acks,
     AckStatus,
     Acl,
     AclPage,
@@ -30,12 +30,11 @@ from gossip.wire.messages import (
     Deliver,
     Fetch,
     FetchDone,
-    Hop,
     Message,
     Ping,
     Pong,
     ProfileMsg,
-    Pull,
+    PullSince,
     TombOffer,
     TombOfferAck,
     Tombs,
@@ -51,11 +50,11 @@ from storage.items.values import ITEM
 from storage.model import AgentProfile, MemoryId, NodeId, ProjectId, Scope, ScopeKind
 from tests.support.memory import lit
 from tests.support.mesh import FAST, MeshNode, Town, until
+from tests.support.walk_copies import verdict, walking
 
 pytestmark = pytest.mark.slow
 
 WORDS = "the garden soil for roses is dry"
-HOP = Hop(1_000, 1, 0, 0, 0, ())
 SETTINGS = replace(FAST, repair=replace(FAST.repair, period_s=600.0))
 
 
@@ -86,15 +85,8 @@ class HostileLink:
         key = key or self.m.local.keys.agent(self.liar.id)
         assert key is not None
         sig = records.sign(key, records.DOMAIN_DIFF, raw)
-        await self.channel.send(Copy(raw, sig, HOP, False))
-        return await self.outcome()
-
-    async def outcome(self) -> Ack:
-        """The next ack that says what became of a copy."""
-        while True:
-            ack: Ack = await self.heard(Ack)
-            if ack.status is not AckStatus.RECEIVED:
-                return ack
+        await self.channel.send(walking(raw, sig))
+        return await verdict(self.channel)
 
     async def heard(self, kind: type[Message]) -> Any:
         """The next message of a kind."""
@@ -177,7 +169,7 @@ async def test_a_diff_under_a_closed_epoch_or_as_a_tombstone_changes_nothing(
     key = link.m.local.keys.agent(link.liar.id)
     assert key is not None
     sealed = records.SignedRecord(b=raw, s=records.sign(key, records.DOMAIN_DIFF, raw))
-    await link.channel.send(Tombs((records.encode(sealed),), 0))
+    await link.channel.send(Tombs((records.encode(sealed),)))
     answer = await link.heard(TombsAck)
     assert len(answer.refused) == 1
     assert await a.live() == set()
@@ -222,7 +214,7 @@ async def test_a_tombstone_by_a_stranger_is_refused(link: HostileLink) -> None:
         b"garbage",
         b"\x82\xa1b\xc4\x01\x00\xa1s\xc4\x01\x00",
     )
-    await link.channel.send(Tombs(wires, 0))
+    await link.channel.send(Tombs(wires))
     answer = await link.heard(TombsAck)
     assert (len(answer.ids), len(answer.refused)) == (0, len(wires))
     assert await a.has(memory.id)
@@ -241,7 +233,7 @@ async def test_acks_with_another_nonce_settle_nothing(link: HostileLink) -> None
     offer = await link.heard(TombOffer)
     wrong = bytes(16)
     await channel.send(TombOfferAck(offer.ids, (), wrong))
-    await channel.send(Ack(bytes(32), AckStatus.STORED, "", wrong))
+    await channel.send(Acks(((bytes(32), AckStatus.STORED, ""),), wrong))
     await link.alive()
     assert await link.heard(TombOffer) == offer
     assert await a.outbox(bytes(16)) == {link.m.id: "sent"}
@@ -258,8 +250,8 @@ async def test_an_ack_after_the_timeout_completes_the_delivery(link: HostileLink
     diff_id = records.record_id(records.DOMAIN_DIFF, sent.body)
     await until(lambda: _delivered(a, memory.id, m.id, ["intent", "timeout"]), "given up")
     for status in (AckStatus.RECEIVED, AckStatus.STORED, AckStatus.STORED, AckStatus.REFUSED):
-        await channel.send(Ack(diff_id, status, "", channel.peer_nonce))
-    await channel.send(Ack(bytes(32), AckStatus.STORED, "", channel.peer_nonce))
+        await channel.send(Acks(((diff_id, status, ""),), channel.peer_nonce))
+    await channel.send(Acks(((bytes(32), AckStatus.STORED, ""),), channel.peer_nonce))
     await link.alive()
     assert await a.delivered(memory.id, m.id) == ["intent", "timeout", "stored"]
     assert await a.holders(memory.id) == {m.id: "stored"}
@@ -274,7 +266,7 @@ async def test_a_peer_that_stores_one_copy_after_refusing_another_is_a_holder(
     (sent,) = (await link.heard(Copies)).copies
     diff_id = records.record_id(records.DOMAIN_DIFF, sent.body)
     for status in (AckStatus.REFUSED, AckStatus.STORED, AckStatus.REFUSED):
-        await channel.send(Ack(diff_id, status, "", channel.peer_nonce))
+        await channel.send(Acks(((diff_id, status, ""),), channel.peer_nonce))
     await link.alive()
     assert await a.delivered(memory.id, m.id) == ["intent", "refused", "stored"]
     assert await a.holders(memory.id) == {m.id: "stored"}
@@ -295,7 +287,7 @@ async def test_questions_beyond_what_is_shared_are_not_answered(link: HostileLin
     a, channel = link.a, link.channel
     memory = await a.remember(link.gardener, WORDS)
     (row,) = await a.rows(f"SELECT diff_id FROM diffs WHERE memory_id = {lit(memory.id)}")
-    await channel.send(Pull(bytes(16), 0, b"", False))
+    await channel.send(PullSince(bytes(16), 0, 0))
     await link.heard(Busy)
     await a.forget(link.gardener, memory.id)
     await channel.send(Fetch((row["diff_id"],)))
@@ -350,8 +342,8 @@ async def test_profiles_and_cards_of_others_are_refused(link: HostileLink) -> No
 async def test_every_malformed_body_costs_score(link: HostileLink) -> None:
     a, m, garbage = link.a, link.m, b"\xc1garbage"
     for message in (
-        Copy(garbage, bytes(64), HOP, False),
-        Tombs((garbage,), 0),
+        walking(garbage, bytes(64)),
+        Tombs((garbage,)),
         Cards((garbage,)),
         ProfileMsg(garbage, bytes(64)),
         Deliver(Topic.FENCE, b"x", len(garbage), 0, garbage),
@@ -396,10 +388,10 @@ async def test_a_flood_of_copies_is_cut_and_a_tombstone_passes_in_it(link: Hosti
     assert (await link.copy(victim)).status is AckStatus.STORED
     a.mesh.replica.scores.of(m.id, 0)._diffs.burst = 20
     for n in range(80):
-        await link.channel.send(Copy(bytes([n, 1, 2]), bytes(64), HOP, False))
+        await link.channel.send(walking(bytes([n, 1, 2]), bytes(64)))
     await m.forget(link.liar, victim.memory)
     wire = await m.value(f"SELECT wire FROM tombstones WHERE memory_id = {lit(victim.memory)}")
-    await link.channel.send(Tombs((wire,), 0))
+    await link.channel.send(Tombs((wire,)))
     await until(lambda: a.tombstoned(victim.memory), "the tombstone passes", 20)
     await until(lambda: _untraced(a, victim.memory), "the content is gone")
     assert a.count("refused_total", "rate") > 0
@@ -431,7 +423,7 @@ async def test_copies_that_were_not_fetched_do_not_pass_as_repair(link: HostileL
     key = link.m.local.keys.agent(link.liar.id)
     assert key is not None
     sig = records.sign(key, records.DOMAIN_DIFF, raw)
-    await link.channel.send(Copy(raw, sig, HOP, True))
+    await link.channel.send(Copy(raw, sig))
     await link.alive()
     assert not await link.a.has(body.memory)
     assert link.a.count("refused_total", "unasked") == 1
@@ -449,11 +441,11 @@ async def test_a_content_that_does_not_fit_its_reference_is_not_stored(
     key = link.m.local.keys.agent(link.liar.id)
     assert key is not None
     sig = records.sign(key, records.DOMAIN_DIFF, raw)
-    await link.channel.send(Copy(raw, sig, HOP, False))
+    await link.channel.send(walking(raw, sig))
     ask = await link.heard(WantContent)
     length = body.content_ref.length + longer
     await link.channel.send(Content(ask.digest, length, 0, b"x" * length))
-    ack = await link.outcome()
+    ack = await verdict(link.channel)
     assert (ack.status, ack.reason) == (AckStatus.REFUSED, reason)
     assert not await link.a.has(body.memory)
     await link.alive()
@@ -478,7 +470,7 @@ async def test_a_peer_that_served_what_it_knew_was_forgotten_loses_score(link: H
     assert (await link.copy(body)).status is AckStatus.STORED
     await m.forget(link.liar, body.memory)
     wire = await m.value(f"SELECT wire FROM tombstones WHERE memory_id = {lit(body.memory)}")
-    await link.channel.send(Tombs((wire,), 0))
+    await link.channel.send(Tombs((wire,)))
     await link.heard(TombsAck)
     again = await link.body("other roses", memory=body.memory)
     ack = await link.copy(again)

@@ -14,7 +14,6 @@ from gossip.cores import claims
 from gossip.drivers.copies import diff_lists
 from gossip.drivers.deletions.tombstone_repair import TombstonePuller
 from gossip.drivers.links.channel import PeerChannel
-from gossip.wire.hello import DELTAS, FEATURES
 from gossip.wire.messages import Message, PageSince, PullSince, TombRecords, Tombs, TombWalk
 from node.memory.forget import soft_delete
 from storage.model import AgentProfile, ProjectId
@@ -185,7 +184,7 @@ async def test_a_page_skips_neither_a_late_commit_nor_a_copy_in_flight(
     assert profile is not None
 
     async def page(after: int) -> Any:
-        request = PullSince(project, profile.version, after, False)
+        request = PullSince(project, profile.version, after)
         return await a.mesh.diff_lists.serve(channel, request)
 
     first = await page(0)
@@ -246,20 +245,3 @@ async def test_a_tombstone_walks_to_a_holder_that_nobody_knows_of(
     assert profile is not None
     assert walk.keys == (profile.entries[0].memory_id,)
     assert tap.to(c, TombWalk) == []
-
-
-async def test_a_node_without_deltas_repairs_and_is_repaired(town: Town, tap: Tap) -> None:
-    new = await town.node("new")
-    old = await town.node("old", features=tuple(each for each in FEATURES if each != DELTAS))
-    project = await town.join("p", new, old)
-    writers = [await node.agent("writer", "anything at all", project) for node in (new, old)]
-    await new.linked(old)
-    for node, writer in zip((new, old), writers, strict=True):
-        ids = await node.remember_many(writer, [f"{WORDS} {node.name} {n}" for n in range(3)])
-        await node.forget(writer, ids[0])
-    for node in (new, old):
-        await node.agent("gardener", ROSES, project)
-    for node in (new, old):
-        await stores(node, "tombstones", 2)
-        await stores(node, "memories WHERE kind = 'cell'", 4)
-    assert not {type(each).__struct_config__.tag for _, each in tap.seen} & {*range(24, 30), 54, 55}

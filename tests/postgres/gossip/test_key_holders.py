@@ -13,8 +13,7 @@ import pytest
 from erasure import bundle, driver, ledger_copies, requests
 from erasure.requests import EraseRequest
 from gossip.drivers.links.links import LinkRefused
-from gossip.wire.hello import FEATURES, ROSTER
-from node.agents.key_changes import OutdatedMembers, add_holder, rotate_node_key, rotate_project_key
+from node.agents.key_changes import add_holder, rotate_node_key, rotate_project_key
 from node.monitoring.mesh_problems import key_warnings
 from storage.errors import Conflict, Forbidden
 from storage.identity.access_list import ProjectAccess
@@ -29,7 +28,6 @@ pytestmark = pytest.mark.slow
 
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
-EARLIER = tuple(each for each in FEATURES if each != ROSTER)
 
 
 def listed(node: MeshNode, project: ProjectId) -> ProjectAccess:
@@ -70,11 +68,11 @@ async def test_a_second_holder_carries_on_and_decides_about_the_lost_nodes_memor
     with pytest.raises(Forbidden):
         await c.projects.revoke("p", a.id.hex())
     with pytest.raises(Conflict, match="not connected"):
-        await rotate_project_key(b.mesh, b.projects, "p", None, allow_outdated=False)
+        await rotate_project_key(b.mesh, b.projects, "p", None)
 
     await b.projects.revoke("p", a.id.hex(), keep_memories=True)
     await erase(b, selection_of([told[0].id]), told[0])
-    await rotate_project_key(b.mesh, b.projects, "p", None, allow_outdated=False)
+    await rotate_project_key(b.mesh, b.projects, "p", None)
     await erase(b, selection_of([told[1].id]), told[1])
     await until(partial(has_none, c, *told[:2]), "the erasures under both keys")
     await until(partial(agree, project, b, c), "the list")
@@ -116,33 +114,29 @@ async def test_changes_of_two_holders_that_were_apart_are_merged(
     assert listed(a, project).acl.retired == (x.node_id,)
 
 
-async def test_a_removed_holder_cannot_use_its_key_and_an_earlier_version_follows(
+async def test_a_removed_holder_cannot_use_its_key(
     town: Town,
 ) -> None:
     a, b, c = [await town.node(name) for name in "abc"]
-    old = await town.node("old", features=EARLIER)
-    project = await town.join("p", a, b, c, old)
-    await a.linked(b, c, old)
-    await b.linked(c, old)
+    d = await town.node("d")
+    project = await town.join("p", a, b, c, d)
+    await a.linked(b, c, d)
+    await b.linked(c, d)
     await until(partial(introduced, project, b, a, c), "the records")
     for node in (b, c):
         await add_holder(a.mesh, a.projects, "p", node.id)
-    with pytest.raises(Conflict, match=r"mnemesh 0\.2"):
-        await add_holder(a.mesh, a.projects, "p", old.id)
 
     async def knows_holders() -> bool:
         return len(b.mesh.links.roster.key_holders(listed(b, project))) == 3
 
     await until(knows_holders, "the holders")
-    with pytest.raises(OutdatedMembers, match=old.id.hex()):
-        await rotate_project_key(b.mesh, b.projects, "p", a.id, allow_outdated=False)
-    await rotate_project_key(b.mesh, b.projects, "p", a.id, allow_outdated=True)
-    await c.projects.set_address("p", old.id.hex(), old.mesh.address())
-    await until(partial(agree, project, a, b, c, old), "a list by the other holder")
+    await rotate_project_key(b.mesh, b.projects, "p", a.id)
+    await c.projects.set_address("p", d.id.hex(), d.mesh.address())
+    await until(partial(agree, project, a, b, c, d), "a list by the other holder")
     with pytest.raises(Forbidden):
         await a.projects.revoke("p", c.id.hex())
 
-    await old.stop()
+    await d.stop()
     before, first_key = listed(b, project).digest, a.local.keys.project(project)
     assert first_key is not None
     signed = listed(a, project).changed(first_key, retired=(c.id,))
@@ -164,21 +158,21 @@ async def test_only_signed_documents_under_way_hold_up_a_rotation(town: Town) ->
     await a.linked(b)
     await b.stop()
     await ledger_copies.ask_back(a.mesh.replica.erasure, b.id)
-    await rotate_node_key(a.mesh, allow_outdated=True)
+    await rotate_node_key(a.mesh)
     await erase(a, Scope(ScopeKind.AGENT, (await a.agent("one", ROSES, project)).id))
     with pytest.raises(Conflict, match="have not reached all members"):
-        await rotate_node_key(a.mesh, allow_outdated=True)
+        await rotate_node_key(a.mesh)
 
 
 async def test_a_rotated_node_keeps_its_links_and_evidence_and_its_old_key_is_refused(
     town: Town, tmp_path: Path
 ) -> None:
     a, b = await town.node("a"), await town.node("b")
-    old = await town.node("old", features=EARLIER)
-    project = await town.join("p", a, b, old)
-    for node in (a, b, old):
+    d = await town.node("d")
+    project = await town.join("p", a, b, d)
+    for node in (a, b, d):
         await node.tasks.start(driver.run, node.mesh.replica.erasure)
-    await a.linked(b, old)
+    await a.linked(b, d)
     shutil.copytree(a.local.keys.folder, tmp_path / "backup")
 
     async def closed_erasure(name: str) -> str:
@@ -195,11 +189,9 @@ async def test_a_rotated_node_keeps_its_links_and_evidence_and_its_old_key_is_re
         return erasure_id
 
     first = await closed_erasure("one")
-    with pytest.raises(OutdatedMembers):
-        await rotate_node_key(a.mesh, allow_outdated=False)
     for _ in range(2):
-        chain = await rotate_node_key(a.mesh, allow_outdated=True)
-    await a.linked(b, old)
+        chain = await rotate_node_key(a.mesh)
+    await a.linked(b, d)
     assert b.mesh.links.roster.chain_of(a.id) == chain
     for erasure_id in (first, await closed_erasure("two")):
         report = verify(

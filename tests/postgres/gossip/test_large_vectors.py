@@ -7,7 +7,6 @@ from functools import partial
 import pytest
 
 from erasure import requests
-from gossip.wire.hello import FEATURES, FULL_PROFILES, LARGE_PROFILES
 from node.embed.embedder import MAX_DIMENSION, make_model_id
 from storage.model import Scope, ScopeKind
 from tests.support.erasure_nodes import request
@@ -26,9 +25,7 @@ async def test_memories_are_shared_clustered_and_erased_at_the_largest_dimension
     town: Town,
 ) -> None:
     a, b = [await town.node(name, embedder=WidestEmbedder()) for name in "ab"]
-    older = tuple(each for each in FEATURES if each not in (LARGE_PROFILES, FULL_PROFILES))
-    old = await town.node("old", embedder=WidestEmbedder(), features=older)
-    project = await town.join("p", a, b, old)
+    project = await town.join("p", a, b)
     leaving, staying = [await a.agent(name, name, project) for name in ("leaving", "staying")]
     topics = ["roses", "boats", "bread", "chess", "tides", "maps"]
     for topic in topics:
@@ -38,15 +35,6 @@ async def test_memories_are_shared_clustered_and_erased_at_the_largest_dimension
     shared = [await a.remember(leaving, f"{topic} {topic} today") for topic in topics]
     for memory in shared:
         await until(partial(b.has, memory.id), "every agent's interest is known to the peer")
-
-    async def old_peer_knows_some() -> bool:
-        known, own = (
-            old.mesh.replica.profiles.get(b.id, project),
-            b.mesh.replica.own_profile(project),
-        )
-        return bool(known and own and known.entries == own.simple.entries[:3])
-
-    await until(old_peer_knows_some, "an older peer gets the interests that fit in 16 KiB")
 
     for agent in (leaving, staying):
         await a.remember_many(agent, [f"{agent.name} note {n}" for n in range(20)])

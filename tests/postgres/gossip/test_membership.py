@@ -194,25 +194,6 @@ async def test_a_newer_access_list_reaches_members_through_others(town: Town) ->
     await b.linked(c)
 
 
-async def test_a_peer_without_the_gate_gets_tombstones_alone(
-    town: Town, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("gossip.drivers.links.pending_replies.REPLY_S", 0.5)
-    a, b = await town.node("a"), await town.node("b", features=())
-    project = await town.join("p", a, b)
-    writer = await a.agent("writer", "anything at all", project)
-    await until(lambda: _one_link(a, b), "linked")
-    await b.agent("gardener", ROSES, project)
-    memory = await a.remember(writer, WORDS)
-    await until(lambda: _walked(a), "the walk had its time")
-    await a.forget(writer, memory.id)
-    await until(lambda: b.tombstoned(memory.id), "the tombstone comes by repair")
-    assert await a.holders(memory.id) == {}
-    assert await b.live() == set()
-    assert a.count("session_failed_total") == 0
-    assert a.count("old_peer_refused_total") >= 1
-
-
 async def test_rows_follow_who_lives_and_a_silent_link_is_cut(town: Town) -> None:
     quick = replace(FAST, membership=replace(FAST.membership, suspect_s=0.5, dead_s=0.5))
     a, b = await town.node("a", settings=quick), await town.node("b")

@@ -18,12 +18,13 @@ from gossip import service, views
 from gossip.cores.liveness import PeerState
 from gossip.drivers.deletions.tombstone_repair import TombstonePuller, TombstoneRepair
 from gossip.drivers.members.strangers import FirstContacts
-from gossip.wire.messages import Ack, AckStatus, Copy, Hop, TombIds, TombPull
+from gossip.wire.messages import AckStatus, TombIds, TombPull
 from storage.errors import ScopeErased
 from storage.identity import records
 from storage.model import AgentProfile, Memory, Scope, ScopeKind
 from tests.support.mesh import FAST, MeshNode, Town, until
 from tests.support.spies import reached, spy
+from tests.support.walk_copies import verdict_in, walking
 
 pytestmark = pytest.mark.slow
 
@@ -149,14 +150,14 @@ async def test_one_member_that_claims_to_be_in_sync_brings_no_deleted_memory_in(
     async def refusal() -> str:
         """Why the newcomer does not take the copy; its pulls of tombstones are answered."""
         nonlocal claims
-        await channel.send(Copy(kept["body"], kept["sig"], Hop(1_000, 1, 0, 0, 0, ()), False))
+        await channel.send(walking(kept["body"], kept["sig"]))
         while True:
             message = await channel.receive()
             if isinstance(message, TombPull):
                 await channel.send(TombIds(project, message.after_seq, (), 0, True, True))
                 claims += 1
-            elif isinstance(message, Ack) and message.status is AckStatus.REFUSED:
-                return message.reason
+            elif (answer := verdict_in(message)) and answer.status is AckStatus.REFUSED:
+                return answer.reason
 
     async def has_card() -> bool:
         return writer.id in new.access.current.projects[project].cards

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from gossip.drivers.deletions.officer_exchange import NotAnswered
-from gossip.wire.hello import FEATURES, TAKES_REQUESTS
 from node.access.authority import TRUSTED_LOCAL
 from node.api.inputs import parse
 from node.api.operation import Call
@@ -270,16 +269,3 @@ async def test_a_restriction_has_one_time_on_all_nodes(town: Town) -> None:
     assert first["restricted_at"] == second["restricted_at"]
     await call(office, "lift_restriction", **listed)
     assert (await call(port, "recall", query="a fee", agent_id="docker", user_id="cara"))["results"]
-
-
-async def test_a_member_of_an_earlier_release_is_searched_but_not_reached(town: Town) -> None:
-    office, port = [await town.node(name) for name in ("office", "port")]
-    port.mesh.hellos.features = tuple(each for each in FEATURES if each != TAKES_REQUESTS)
-    allow(port, office)
-    await port.agent("docker", SHIPS, await town.join("p", port, office))
-    await office.linked(port)
-    await note(port, "docker", "Call Cara on 030/12345678")
-    found = await call(office, "search_subject", words=["+49 30 1234 5678"], node_id=port.id.hex())
-    assert len(found["memories"]) == 1
-    (outcome,) = (await call(office, "restrict_user", user_id="cara", project="p"))["nodes"]
-    assert (outcome["reached"], "before 0.9" in outcome["why"]) == (False, True)

@@ -49,7 +49,6 @@ async def test_each_guard_of_access_is_needed_before_the_search_and_the_frame(to
     (channel,) = mesh.links.live(here.id)
     losses: dict[str, tuple[object, str, object]] = {
         "not self.replica.ask.serve": (mesh.replica, "ask", replace(mesh.replica.ask, serve=False)),
-        "channel.tombstones_only": (channel, "tombstones_only", True),
         "project not in channel.shared_projects": (channel, "_allowed", frozenset),
         "self.members.peers[peer].quarantined": (mesh.members.peers[here.id], "quarantined", True),
         "not quarantines.may_send_to(project, peer)": (

@@ -16,7 +16,6 @@ from gossip.cores.digest import MAX_DIGEST, DigestBody
 from gossip.cores.limits import PeerEvent, PeerGrade
 from gossip.cores.quarantine import ClockJump
 from gossip.drivers.links.channel import PeerChannel
-from gossip.questions import ask_driver
 from gossip.questions.ask_driver import RENEWED_MS
 from gossip.questions.digest_pull import AGAIN_MS
 from gossip.questions.own_digests import OwnDigests
@@ -24,11 +23,9 @@ from gossip.questions.question_exchange import QuestionExchange, QuestionMessage
 from gossip.questions.question_server import QuestionServer
 from gossip.wire.messages import (
     Ask,
-    AskInWords,
     DigestMsg,
     DigestPull,
     Tell,
-    TellInContext,
     TellStatus,
 )
 from node.memory.forget import soft_delete
@@ -206,11 +203,11 @@ async def test_digests_move_only_for_a_question_and_only_after_a_change(
     assert read == []
     may_dial.set()
     assert await is_told(here, gardener, memory.id)  # it waits for the link
-    assert {type(each) for each in read} == {DigestPull, DigestMsg, AskInWords, TellInContext}
+    assert {type(each) for each in read} == {DigestPull, DigestMsg, Ask, Tell}
 
     read.clear()
     assert await is_told(here, gardener, memory.id)
-    assert [type(each) for each in read] == [AskInWords, TellInContext]
+    assert [type(each) for each in read] == [Ask, Tell]
     read.clear()
     here.mesh.digests.pulled_ms[there.id, project] -= AGAIN_MS
     assert await is_told(here, gardener, memory.id)
@@ -358,13 +355,8 @@ async def status_for(asked: MeshNode, asker: MeshNode, project: ProjectId) -> Te
     return answer.status
 
 
-@pytest.mark.parametrize("reads_questions", [True, False])
-async def test_a_members_conversation_is_ranked_with_its_context(
-    town: Town, monkeypatch: pytest.MonkeyPatch, reads_questions: bool
-) -> None:
+async def test_a_members_conversation_is_ranked_with_its_context(town: Town) -> None:
     here, gardener, there, docker, _ = await two_nodes(town)
-    if not reads_questions:  # as with a member of an earlier release
-        monkeypatch.setattr(ask_driver, "READS_QUESTIONS", "unknown")
     turns = [("Bo", "how much does the harbour crane lift?"), ("Ann", "forty tons"), ("Bo", "oh")]
     for position, (who, text) in enumerate(turns):
         await there.remember(docker, text, who=who, sequence="chat", position=position)
@@ -372,7 +364,6 @@ async def test_a_members_conversation_is_ranked_with_its_context(
     local = (await recall(there.searching, RecallQuery(query=text, agent=docker))).hits
     remote = (await ask(here, gardener, text)).hits
     assert turns[0][1] in [hit.memory.content for hit in remote]
-    if reads_questions:
-        assert [hit.memory.id for hit in remote] == [hit.memory.id for hit in local]
-        assert [hit.score for hit in remote] == pytest.approx([x.score for x in local], abs=0.1)
-        assert {"speaker", "reply"} <= {name for hit in remote for name in hit.signals}
+    assert [hit.memory.id for hit in remote] == [hit.memory.id for hit in local]
+    assert [hit.score for hit in remote] == pytest.approx([x.score for x in local], abs=0.1)
+    assert {"speaker", "reply"} <= {name for hit in remote for name in hit.signals}

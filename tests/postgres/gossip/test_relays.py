@@ -13,7 +13,6 @@ from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.circuits import Circuit
 from gossip.drivers.links.links import Links, PeerUnreachable
 from gossip.wire.field_limits import CIRCUIT_WINDOW, MAX_CIRCUIT_CHUNK
-from gossip.wire.hello import FEATURES, RELAYS
 from gossip.wire.messages import CircuitData
 from node.search.mesh.recall import recall_mesh
 from node.search.query import RecallQuery
@@ -175,12 +174,9 @@ async def test_a_relay_refuses_what_exceeds_its_limits_and_keeps_its_links(town:
     await carries(hub, 1)
     before = link(ann, hub), link(ann, bob)
     outsider = await town.node("outsider", settings=NO_LISTENER)
-    older = tuple(each for each in FEATURES if each != RELAYS)
-    old = await town.node("old", settings=NO_LISTENER, features=older)
     await town.join("q", hub, outsider)
-    await town.admit("p", hub, old)
-    await hub.linked(outsider, old)
-    for target in (outsider, old, ann):
+    await hub.linked(outsider)
+    for target in (outsider, ann):
         with pytest.raises(PeerUnreachable, match="no_route"):
             await ann.mesh.relays.dial(target.id, link(ann, hub))
 

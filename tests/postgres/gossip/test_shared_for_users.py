@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 
 from erasure import requests
-from gossip.wire.hello import FEATURES, KNOWS_USERS
 from node.search.mesh.recall import recall_mesh
 from node.search.query import RecallQuery
 from storage.model import MemoryId, ReadPolicy, Scope, ScopeKind, Visibility
@@ -23,15 +22,13 @@ pytestmark = pytest.mark.slow
 __all__ = ["town"]
 
 
-async def test_copies_keep_their_user_and_skip_older_peers(town: Town) -> None:
-    features = tuple(each for each in FEATURES if each != KNOWS_USERS)
+async def test_copies_keep_their_user(town: Town) -> None:
     a, b, late = [await town.node(name) for name in ("a", "b", "late")]
-    old = await town.node("old", features=features)
-    team = await town.join("p", a, b, late, old)
+    team = await town.join("p", a, b, late)
     writer, *_ = [
-        await each.agent("docker", SHIPS, team, ReadPolicy.SHARED) for each in (a, b, late, old)
+        await each.agent("docker", SHIPS, team, ReadPolicy.SHARED) for each in (a, b, late)
     ]
-    for each in (b, late, old):
+    for each in (b, late):
         await a.linked(each)
     await late.stop()
     await a.remember(writer, f"{SHIPS}, privately", user_id=ANN, visibility=Visibility.PRIVATE)
@@ -47,14 +44,9 @@ async def test_copies_keep_their_user_and_skip_older_peers(town: Town) -> None:
         await until(is_there, "the copies")
 
     await has(b, shared.id, general.id)
-    await old.stop()
-    for each in (late, old):  # both repair
-        await each.start()
-        await each.linked(a)
-        await each.linked(b)
+    await late.start()
+    await late.linked(a, b)
     await has(late, shared.id, general.id)
-    await has(old, general.id)
-    assert await marks_on(old) == []
     assert await late.value("SELECT user_id FROM memories WHERE user_id IS NOT NULL") == ANN
 
     await erasing(b, late)

@@ -11,11 +11,12 @@ import trio
 
 from gossip.drivers.copies.copy_sender import CopySender
 from gossip.drivers.copies.inbound import lock_and_check, store_diff, verify_copy
-from gossip.wire.messages import Copy, Hop, Tombs
+from gossip.wire.messages import Tombs
 from storage.model import AgentProfile, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from tests.support.memory import lit
 from tests.support.mesh import FAST, SLOW_REPAIR, MeshNode, Town, until
+from tests.support.walk_copies import walking
 
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
@@ -185,10 +186,9 @@ async def test_a_tombstone_and_its_content_in_any_order_end_in_absence(
     channel = await a.dial(b)
     for what in order:
         if what == "tomb":
-            await channel.send(Tombs((wire,), 0))
+            await channel.send(Tombs((wire,)))
         else:
-            hop = Hop(0, 1, 0, 0, 0, ())
-            await channel.send(Copy(signed["body"], signed["sig"], hop, False))
+            await channel.send(walking(signed["body"], signed["sig"]))
     await until(lambda: _counted(b, "copies_total", 2), "both copies were judged")
     await absent(memory.id, b)
     if order[0] == "tomb":

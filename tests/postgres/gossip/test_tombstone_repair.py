@@ -9,19 +9,15 @@ import pytest
 
 from gossip import views
 from gossip.drivers.links.channel import PeerChannel
-from gossip.wire.hello import DELTAS, FEATURES
 from gossip.wire.messages import (
     Busy,
     Compare,
     Message,
-    Pull,
     PullSince,
     TombFetch,
     TombIds,
     TombPull,
     TombRecords,
-    Tombs,
-    TombSynced,
 )
 from storage.model import ProjectId
 from storage.rows.mesh.repair import record_id
@@ -31,9 +27,6 @@ from tests.support.mesh import FAST, MeshNode, Town, until
 pytestmark = pytest.mark.slow
 
 SETTINGS = replace(FAST, repair=replace(FAST.repair, period_s=600.0))
-with_ids_and_whole_records = pytest.mark.parametrize(
-    "features", [FEATURES, tuple(each for each in FEATURES if each != DELTAS)], ids=["ids", "whole"]
-)
 
 
 async def mark(node: MeshNode, peer: MeshNode) -> tuple[int, int]:
@@ -84,28 +77,21 @@ class ManualPeer:
                 self.after = message.after_seq
                 return self.after
             # Unanswered, a request for copies would hold up the next pull.
-            if isinstance(message, Compare | Pull | PullSince):
+            if isinstance(message, Compare | PullSince):
                 await self.channel.send(Busy(retry_ms=600_000))
 
     async def answer(self, wires: list[bytes], upto: int) -> None:
-        if DELTAS in self.channel.own.features:
-            ids = tuple(map(record_id, wires))
-            await self.channel.send(TombIds(self.project, self.after, ids, upto, True, True))
-            if wires:
-                fetch = await _heard(self.channel, TombFetch)
-                await self.channel.send(TombRecords(fetch.number, tuple(wires), True))
-            return
+        ids = tuple(map(record_id, wires))
+        await self.channel.send(TombIds(self.project, self.after, ids, upto, True, True))
         if wires:
-            await self.channel.send(Tombs(tuple(wires), upto))
-        await self.channel.send(TombSynced(self.project, upto, True))
+            fetch = await _heard(self.channel, TombFetch)
+            await self.channel.send(TombRecords(fetch.number, tuple(wires), True))
 
 
-async def manual_peer(
-    town: Town, features=FEATURES
-) -> tuple[MeshNode, MeshNode, ManualPeer, list[bytes]]:
+async def manual_peer(town: Town) -> tuple[MeshNode, MeshNode, ManualPeer, list[bytes]]:
     """A node, a peer driven by the test, and three tombstones that the peer may sign."""
     a = await town.node("a", settings=SETTINGS)
-    m = await town.node("m", settings=SETTINGS, features=features)
+    m = await town.node("m", settings=SETTINGS)
     project = await town.join("p", a, m)
     writer = await m.agent("writer", "anything", project)
     await a.linked(m)
@@ -119,10 +105,9 @@ async def manual_peer(
     return a, m, ManualPeer(await m.dial(a), project), wires
 
 
-@with_ids_and_whole_records
-async def test_a_refused_record_stops_nothing_and_is_asked_for_again(town: Town, features) -> None:
+async def test_a_refused_record_stops_nothing_and_is_asked_for_again(town: Town) -> None:
     """The saved mark stays before it, the pulls of this process go on after it."""
-    a, m, peer, wires = await manual_peer(town, features)
+    a, m, peer, wires = await manual_peer(town)
     start = await peer.asked()
     broken = wires[1][:-1] + bytes([wires[1][-1] ^ 1])
     await peer.answer([wires[0], broken, wires[2]], start + 3)
@@ -140,9 +125,8 @@ async def test_a_refused_record_stops_nothing_and_is_asked_for_again(town: Town,
     assert await tombstones(a) == 3
 
 
-@with_ids_and_whole_records
-async def test_a_restored_peer_is_asked_again_from_the_beginning(town: Town, features) -> None:
-    a, m, peer, wires = await manual_peer(town, features)
+async def test_a_restored_peer_is_asked_again_from_the_beginning(town: Town) -> None:
+    a, m, peer, wires = await manual_peer(town)
     start = await peer.asked()
     await peer.answer([], start + 1_000)
     await until(lambda: _marked(a, m, start + 1_000), "the mark is high")

@@ -45,22 +45,10 @@ def test_a_clock_that_steps_back_gives_nothing():
     assert bucket.take(1, 4_000) is False
 
 
-def test_walk_copies_beyond_the_burst_are_dropped():
-    limits = PeerLimits(LimitSettings(peer_diffs_per_s=50, peer_diffs_burst=200), 0)
-    answers = [limits.admit(Traffic.WALK, 100, 1, 0) for _ in range(201)]
-    assert all(answer.accepted for answer in answers[:200])
-    assert not answers[200].accepted
-    assert answers[200].pause_ms > 0
-
-
 def test_batches_beyond_the_burst_are_delayed():
     limits = PeerLimits(LimitSettings(peer_diffs_per_s=50, peer_diffs_burst=200), 0)
-    answers = [limits.admit(Traffic.WALK_BATCH, 100, 100, 0) for _ in range(3)]
-    assert [(each.accepted, each.pause_ms) for each in answers] == [
-        (True, 0),
-        (True, 0),
-        (True, 2_000),
-    ]
+    answers = [limits.charge(Traffic.WALK, 100, 100, 0) for _ in range(3)]
+    assert answers == [0, 0, 2_000]
 
 
 def test_copies_that_are_not_stored_are_taken_at_fifty_a_second():
@@ -73,23 +61,22 @@ def test_tombstones_are_delayed_and_never_dropped(pages):
     limits = peer()
     for _ in range(20):
         limits.record(PeerEvent.BAD_SIGNATURE, 0)
-    answers = [limits.admit(Traffic.TOMBSTONE, 60_000, count, 0) for count in pages]
-    assert all(answer.accepted for answer in answers)
-    assert all(answer.pause_ms <= 10_000 for answer in answers)
+    answers = [limits.charge(Traffic.TOMBSTONE, 60_000, count, 0) for count in pages]
+    assert all(answer <= 10_000 for answer in answers)
     if sum(pages) > 400:
-        assert answers[-1].pause_ms > 0
+        assert answers[-1] > 0
 
 
 def test_bytes_beyond_the_rate_pause_the_reader():
     limits = peer()
-    limits.admit(Traffic.REPAIR, 1 << 20, 0, 0)
-    assert limits.admit(Traffic.REPAIR, 1 << 19, 0, 0).pause_ms == 500
+    limits.charge(Traffic.REPAIR, 1 << 20, 0, 0)
+    assert limits.charge(Traffic.REPAIR, 1 << 19, 0, 0) == 500
 
 
 def test_every_kind_of_frame_has_a_budget_by_count():
     for traffic, burst in ((Traffic.REQUEST, REQUESTS_BURST), (Traffic.OTHER, FRAMES_BURST)):
         limits = peer()
-        pauses = [limits.admit(traffic, 0, 1, 0).pause_ms for _ in range(burst + 1)]
+        pauses = [limits.admit(traffic, 0, 1, 0) for _ in range(burst + 1)]
         assert not any(pauses[:burst])
         assert pauses[burst] > 0
 

@@ -28,12 +28,12 @@ def detector():
     return Liveness(OWN, MembershipSettings(), lambda signed: bytes(64))
 
 
-def linked(*peers, polled=False):
+def linked(*peers):
     """Links that were pinged at 0 ms, when they opened, and have not answered yet."""
     liveness = detector()
     for peer in peers or [A]:
         liveness.add(peer, at(0))
-        liveness.handle(LinkUp(peer, polled), at(0))
+        liveness.handle(LinkUp(peer), at(0))
     liveness.handle(LivenessTick(), at(0))
     liveness.take_news()
     return liveness
@@ -81,10 +81,6 @@ def test_one_silent_link_is_pinged_each_period():
 
 def test_a_busy_link_is_pinged_only_to_compare_clocks():
     assert pings(linked(), 30, chatty=[A]) == [[]] * 29 + [[A]]
-
-
-def test_an_earlier_version_is_pinged_each_period():
-    assert pings(linked(A, B, polled=True), 2, chatty=[A]) == [[A, B], [A, B]]
 
 
 def test_hearsay_about_a_linked_member_only_causes_a_ping():

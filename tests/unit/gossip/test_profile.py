@@ -19,20 +19,17 @@ from gossip.cores.profile import (
     should_publish,
 )
 from gossip.cores.profile_format import (
-    ProfileBody,
     decode,
     decode_signed,
     encode,
     fitting,
     sign,
-    simplified,
-    small,
 )
 from gossip.cores.traits import Traits
 from gossip.wire import codec
 from gossip.wire.field_limits import MAX_FRAME
 from gossip.wire.messages import ProfileMsg
-from storage.identity import clock, records
+from storage.identity import clock
 from storage.identity.keyring import public_bytes
 from storage.identity.records import BadSignature, InvalidRecord
 
@@ -56,7 +53,7 @@ def profile(node=NODE, version=1, entries=None, model="m"):
 
 
 def full(entries=(), **fields):
-    return replace(profile(), entries=tuple(entries), is_full=True, **fields)
+    return replace(profile(), entries=tuple(entries), **fields)
 
 
 def many(count, dim):
@@ -125,10 +122,9 @@ def test_each_entry_keeps_its_own_threshold_and_equal_ones_are_merged():
     assert not made.wants(quantise(unit(-1, 1)))
 
 
-def test_only_a_full_profile_asks_for_rules_and_corrections():
+def test_every_profile_asks_for_rules_and_corrections():
     assert full().wants(WEST, Traits(is_binding=True))
     assert not full().wants(WEST)
-    assert not profile().wants(WEST, Traits(is_binding=True))
 
 
 def test_a_subscription_asks_for_its_subject_from_its_start_on():
@@ -141,30 +137,14 @@ def test_a_subscription_asks_for_its_subject_from_its_start_on():
 
 @pytest.mark.parametrize("dim", [256, 950, 1_536, 4_096])
 @pytest.mark.parametrize("count", [10, 16, 17, 1_000])
-def test_every_form_fits_a_frame_and_asks_for_all_that_the_agents_want(dim, count):
+def test_a_profile_fits_a_frame_and_asks_for_all_that_the_agents_want(dim, count):
     entries = many(count, dim)
     subjects = tuple(Interest(each.q, 0) for each in entries[:5])
     subscriptions = (Subscription(NODE, 0, False, subjects),)
     made = fitting(full(entries, tau_ppm=-500_000, model="m" * 200, subscriptions=subscriptions))
-    simple = simplified(made, dim)
-    for form in (made, simple):
-        assert len(codec.encode(ProfileMsg(encode(form), bytes(64)))) <= MAX_FRAME
-        received = decode(encode(form))
-        assert all(received.wants(from_q8(each.q)) for each in (entries[0], entries[-1]))
-    assert len(encode(small(simple, dim))) <= 16 * 1_024
-
-
-def test_earlier_releases_get_the_subjects_of_subscriptions_as_interests():
-    simple = decode(encode(simplified(full([entry(1, 1, 0)], subscriptions=(NORTHERN,)), 2)))
-    assert [simple.wants(each) for each in (EAST, NORTH, WEST)] == [True, True, False]
-    assert not simple.wants(quantise(unit(0.25, -1)))
-
-
-def test_earlier_releases_are_asked_for_everything_in_place_of_filters():
-    filtered = Subscription(NODE, 100, False, conditions=((b"12345678",),))
-    simple = decode(encode(simplified(full(subscriptions=(filtered,)), 2)))
-    assert simple.wants(WEST)
-    assert not simple.keeps_all
+    assert len(codec.encode(ProfileMsg(encode(made), bytes(64)))) <= MAX_FRAME
+    received = decode(encode(made))
+    assert all(received.wants(from_q8(each.q)) for each in (entries[0], entries[-1]))
 
 
 def test_only_an_addition_makes_a_node_look_at_older_memories():
@@ -247,13 +227,6 @@ def test_a_node_that_keeps_everything_selects_only_the_memories_of_users(entries
     assert not received.wants(far, Traits(of_user=True))
     assert received.wants(near, Traits(of_user=True)) == bool(entries)
     assert replace(received, keeps_users=True).wants(far, Traits(of_user=True))
-
-
-def test_earlier_releases_read_such_a_profile_as_the_lowest_threshold():
-    body = records.decode(encode(replace(profile(), entries=(), keep_all_dim=2)), ProfileBody)
-    entries = tuple(ProfileEntry(each.memory, each.q, each.bias_ppm) for each in body.entries)
-    as_read = replace(profile(), entries=entries, tau_ppm=body.tau_ppm)
-    assert all(as_read.wants(quantise(unit(x, y))) for x in (-1, 1) for y in (-1, 0, 1))
 
 
 def test_a_node_at_its_limit_does_not_resume_after_one_deletion():

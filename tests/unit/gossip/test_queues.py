@@ -12,30 +12,27 @@ import trio.testing
 from gossip.cores.lanes import Lanes
 from gossip.drivers.deletions.outbox_sender import SentTombstones
 from gossip.drivers.deletions.outbox_sync import MAX_DOCUMENTS, MAX_INCOMING, PartialDocuments
-from gossip.drivers.links.channel import ContentNotAllowed, LinkClosed
+from gossip.drivers.links.channel import LinkClosed
 from gossip.drivers.links.pending_replies import FetchTracker, PendingReplies, RunningQuestion
 from gossip.drivers.links.send_queue import MAX_WAITING, SendQueue
 from gossip.wire.field_limits import MAX_CHUNK, MAX_OBJECT
-from gossip.wire.messages import Copy, Deliver, Hop, Message, Ping, Topic
+from gossip.wire.messages import Deliver, Hop, Message, Ping, Topic
 
 PEER = b"p" * 16
 HOP = Hop(1_000, 1, 50, 0, 0, ())
 
 
 class FakeChannel:
-    """Takes messages until it is closed; refuses copies with `tombstones_only`."""
+    """Takes messages until it is closed."""
 
     def __init__(self) -> None:
         self.closed = False
-        self.tombstones_only = False
         self.sent: list[Message] = []
 
     async def send(self, message: Message) -> None:
         await trio.lowlevel.checkpoint()
         if self.closed:
             raise LinkClosed("test")
-        if self.tombstones_only and isinstance(message, Copy):
-            raise ContentNotAllowed("Copy")
         self.sent.append(message)
 
 
@@ -59,16 +56,6 @@ async def test_what_does_not_fit_is_dropped_and_counted() -> None:
     queue.channel.closed = True
     assert not queue.send_queue.post(Ping(0))
     assert queue.counted == {"full": 3, "closed": 1}
-
-
-async def test_a_peer_that_may_have_no_content_still_gets_the_rest(nursery: trio.Nursery) -> None:
-    queue = Queue()
-    queue.channel.tombstones_only = True
-    queue.send_queue.post(Copy(b"body", bytes(64), HOP, False))
-    queue.send_queue.post(Ping(1))
-    nursery.start_soon(queue.send_queue.run)
-    await queue.send_queue.flush()
-    assert queue.channel.sent == [Ping(1)]
 
 
 def test_lanes_take_turns_and_keep_their_order() -> None:

@@ -2,19 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from gossip.wire.hello import check_hello, checks_tombstones, has_content, shared_projects
+from gossip.wire.hello import check_hello, shared_projects
 from gossip.wire.messages import (
     Accepted,
-    Acl,
     Bye,
-    Content,
-    Copy,
-    Fetch,
-    Hop,
-    Page,
-    Ping,
-    TombPull,
-    Tombs,
 )
 from tests.unit.gossip_wire.wire_peers import PROJECT, hello_of
 
@@ -62,17 +53,3 @@ def test_shared_projects_need_both_hellos_and_the_acl():
     hello = hello_of(PEER, projects=named[1:])(NONCE, PEER)
     allowed = [named[0][0], named[1][0], named[3][0]]
     assert shared_projects(hello, own, allowed) == {named[1][0]}
-
-
-def test_without_the_tombstone_check_a_peer_is_accepted_for_tombstones_alone():
-    assert judged(features=()) == Accepted(NONCE)
-    assert not checks_tombstones(hello_of(PEER, features=("other",))(NONCE, PEER))
-    content = [
-        Copy(b"x", bytes(64), Hop(0, 0, 0, 0, 0, ()), True),
-        Content(bytes(32), 0, 0, b""),
-        Page(PROJECT, (), (), b"", True),
-        Fetch(()),
-    ]
-    assert all(has_content(message) for message in content)
-    tombs = [Ping(1), Tombs((), 1), TombPull(PROJECT, 0, 0), Acl(PROJECT, 1, bytes(32))]
-    assert not any(has_content(message) for message in tombs)

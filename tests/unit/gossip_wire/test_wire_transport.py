@@ -16,7 +16,6 @@ import gossip.drivers.links.handshake
 import gossip.drivers.links.tls
 from gossip.drivers.links.channel import (
     ChannelLimits,
-    ContentNotAllowed,
     LinkBusy,
     LinkClosed,
     UnexpectedMessage,
@@ -27,7 +26,8 @@ from gossip.drivers.links.transport import dial, serve
 from gossip.settings import parse_address
 from gossip.wire.codec import FrameTooLarge, Malformed, UnknownMessage, decode, encode
 from gossip.wire.frames import FrameTimeout, StreamIdle
-from gossip.wire.messages import Bye, Content, Copy, Fetch, Hello, Hop, Ping, Tombs
+from gossip.wire.hello import OtherProtocol
+from gossip.wire.messages import Bye, Content, Hello, Ping
 from storage.errors import InvalidInput, StartRefused
 from tests.unit.gossip_wire.wire_peers import (
     PROJECT,
@@ -205,21 +205,27 @@ async def test_a_hello_that_does_not_fit_the_link_is_refused_with_the_reason(cha
         assert ours.live() == ()
 
 
-async def test_a_dialer_of_the_first_protocol_is_told_to_upgrade(monkeypatch):
-    def first_protocol(message):
+@pytest.mark.parametrize(
+    ("second_field", "release"), [("0.11.2", "0.11.2"), (["tomb-gate"], None), ("\x1b[2J", None)]
+)
+async def test_a_hello_of_another_protocol_is_refused_whatever_follows(
+    monkeypatch, second_field, release
+):
+    def another_protocol(message):
         if not isinstance(message, Hello):
             return encode(message)
-        start = [1, 1, ["tomb-gate"], B.node_id, message.mesh_id, message.nonce]
-        return msgspec.msgpack.encode([*start, [[PROJECT, 1]], ["m2v"], 0, 0, False, ""])
+        return msgspec.msgpack.encode([1, 99, second_field, {"any": "thing"}])
 
     ours, theirs = pair()
     async with listening(ours) as address:
         with monkeypatch.context() as patch:
-            patch.setattr(gossip.drivers.links.handshake, "encode", first_protocol)
-            assert "older protocol and must be upgraded" in await refusal_of(address, theirs)
-        await until(lambda: ours.outdated == {B.node_id})
+            patch.setattr(gossip.drivers.links.handshake, "encode", another_protocol)
+            with pytest.raises(PeerOutdated):
+                await connect(address, theirs)
+        assert theirs.outdated == {A.node_id: OtherProtocol("0.10.0")}
+        await until(lambda: ours.outdated == {B.node_id: OtherProtocol(release)})
         assert await served(await connect(address, theirs))
-        assert ours.outdated == set()
+        assert ours.outdated == theirs.outdated == {}
 
 
 async def test_a_listener_that_cannot_read_the_hello_is_outdated(monkeypatch):
@@ -231,9 +237,9 @@ async def test_a_listener_that_cannot_read_the_hello_is_outdated(monkeypatch):
     theirs, ours = pair()
     monkeypatch.setattr(gossip.drivers.links.handshake, "decode", first_protocol)
     async with listening(theirs) as address:
-        with pytest.raises(PeerOutdated, match="older protocol and must be upgraded"):
+        with pytest.raises(PeerOutdated, match="another protocol"):
             await connect(address, ours)
-    assert ours.outdated == {A.node_id}
+    assert ours.outdated == {A.node_id: OtherProtocol(None)}
 
 
 async def test_the_dialer_checks_the_listener_too():
@@ -575,33 +581,6 @@ async def test_frames_of_many_senders_do_not_mix():
             nursery.start_soon(channel.send, Ping(seq))
         answers = {(await channel.receive()).seq for _ in range(50)}
         assert answers == set(range(50))
-
-
-async def test_no_content_passes_a_link_without_the_tombstone_check():
-    ours = links(A, [B.certificate_der])
-    theirs = links(B, [A.certificate_der], features=())
-    received = []
-    copy = Copy(b"deleted long ago", bytes(64), Hop(0, 0, 0, 0, 0, ()), False)
-
-    async def handler(channel):
-        assert channel.tombstones_only
-        with pytest.raises(ContentNotAllowed):
-            await channel.send(copy)
-        with pytest.raises(ContentNotAllowed):
-            await channel.send(Fetch((bytes(32),)))
-        await channel.send(Tombs((b"record",), 1))
-        received.append(await channel.receive())
-        await channel.receive()
-
-    async with listening(ours, handler) as address:
-        channel = await connect(address, theirs, A.node_id)
-        assert await channel.receive() == Tombs((b"record",), 1)
-        for _ in range(24):
-            await channel.send(copy)
-        await channel.send(Ping(1))
-        await channel.aclose()
-        await until(lambda: not ours.live())
-    assert received == [Ping(1)]
 
 
 async def test_an_address_without_a_listener_is_unreachable():

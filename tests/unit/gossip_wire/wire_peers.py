@@ -76,14 +76,16 @@ def identity_of(key: Ed25519PrivateKey, der: bytes) -> NodeIdentity:
 def hello_of(peer: bytes, /, **changed: Any) -> Callable[[bytes, bytes], Hello]:
     def make(nonce: bytes, to: bytes) -> Hello:
         fields: dict[str, Any] = {
-            "proto": 2,
-            "features": ("tomb-gate",),
+            "proto": 3,
+            "release": "0.10.0",
+            "run_id": bytes(16),
             "node_id": peer,
             "mesh_id": MESH,
             "nonce": nonce,
             "projects": ((PROJECT, 1, bytes(32)),),
             "models": ("m2v",),
             "quarantined": False,
+            "has_rotated_key": False,
         }
         return Hello(**{**fields, **changed})
 
@@ -109,7 +111,7 @@ async def answer_pings(channel: PeerChannel) -> None:
     while True:
         message = await channel.receive()
         if isinstance(message, Ping):
-            await channel.send(Pong(message.seq, 0, False))
+            await channel.send(Pong(message.seq, 0))
 
 
 @asynccontextmanager
@@ -141,7 +143,7 @@ async def connect(address: str, on: Links, peer_id: bytes | None = None) -> Peer
 async def served(channel: PeerChannel, seq: int = 1) -> bool:
     """True when the other side answers a ping."""
     await channel.send(Ping(seq))
-    return await channel.receive() == Pong(seq, 0, False)
+    return await channel.receive() == Pong(seq, 0)
 
 
 async def until(holds: Callable[[], bool]) -> None:

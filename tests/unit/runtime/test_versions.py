@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from gossip.wire.hello import FEATURES, version_of
 from mnemesh.versions import VERSION, restart_notice
 
 
@@ -31,8 +30,3 @@ def test_a_node_of_another_version_is_named_while_it_listens(tmp_path, running, 
     (tmp_path / "pid").write_text("1\n")
     notice = restart_notice(str(tmp_path), "0.10.0")
     assert said in notice if said else notice is None
-
-
-def test_the_version_of_a_member_follows_from_its_hello():
-    hellos = (("tomb-gate",), FEATURES, (*FEATURES, "version:1.2.3"))
-    assert [*map(version_of, hellos)] == ["0.2", "0.3", "1.2.3"]

@@ -7,7 +7,7 @@ process can keep a copy current, whichever code or process made the changes.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -85,10 +85,12 @@ async def candidates(
 ) -> list[FoundRow]:
     """The live rows among these, in their order; the caller checks who may see them."""
     rows = await tx.fetch(SQL.candidates, ids=list(ids), vector=vector, model=model)
-    return [
-        FoundRow(from_row(row), None if row["score"] is None else max(min(row["score"], 1.0), -1.0))
-        for row in rows
-    ]
+    return [FoundRow(from_row(row), _cosine(row["score"])) for row in rows]
+
+
+def _cosine(score: float | None) -> float | None:
+    """Limit a dot product of unit vectors to -1 to 1, which rounding can exceed."""
+    return None if score is None else max(min(score, 1.0), -1.0)
 
 
 async def records(
@@ -112,28 +114,41 @@ async def plain_records(tx: Tx, ids: Sequence[MemoryId], node_id: NodeId) -> lis
 
 
 def _record(row: Record, node_id: NodeId) -> Resident:
-    """`Resident.of(from_row(row))`."""
-    fields = tuple(row)
-    memory_id, kind, agent_id, project_id, visibility, content, created = fields[:7]
-    type_name, tags, importance, origin, version, updated = fields[7:13]
-    rare: list[Any] = [*fields[13:22], *(x and to_ms(x) for x in fields[22:25]), fields[25]]
-    rare += None, fields[26]  # a cold memory has no `terms`
-    details = Details(*rare)
+    """Build the record of a hit from a row of `SQL.records`, without making a `Memory` first."""
+    expires_at = row["expires_at"]
+    superseded_at = row["superseded_at"]
+    restated_at = row["restated_at"]
+    details = Details(
+        source_type=row["source_type"],
+        source_id=row["source_id"],
+        sequence=row["sequence"],
+        position=row["position"],
+        metadata=row["metadata"],
+        scope_label=row["scope_label"],
+        who=row["who"],
+        pinned=row["pinned"],
+        superseded=row["superseded"],
+        expires_ms=to_ms(expires_at) if expires_at else None,
+        superseded_ms=to_ms(superseded_at) if superseded_at else None,
+        restated_ms=to_ms(restated_at) if restated_at else None,
+        user_id=row["user_id"],
+        is_successor=row["is_successor"],
+    )
     return Resident(
-        memory_id,
-        MemoryKind(kind),
-        agent_id,
-        project_id,
-        Visibility(visibility),
-        content,
-        to_ms(created),
-        type_name,
-        tuple(tags),
-        importance,
-        origin != node_id,
-        version,
-        to_ms(updated),
-        None if details == NO_DETAILS else details,
+        id=row["id"],
+        kind=MemoryKind(row["kind"]),
+        agent_id=row["agent_id"],
+        project_id=row["project_id"],
+        visibility=Visibility(row["visibility"]),
+        content=row["content"],
+        created_ms=to_ms(row["created_at"]),
+        type=row["type"],
+        tags=tuple(row["tags"]),
+        importance=row["importance"],
+        foreign=row["origin_node"] != node_id,
+        version=row["hlc"],
+        updated_ms=to_ms(row["updated_at"]),
+        details=None if details == NO_DETAILS else details,
     )
 
 

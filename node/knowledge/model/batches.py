@@ -10,10 +10,10 @@ from node.knowledge.labels import shared_labels
 from node.knowledge.model.passages import MAX_CHARACTERS, Passage, passage_of
 from storage.conversations import LONGEST_SILENCE
 from storage.model import Memory, MemoryId
-from storage.rows.maintenance.model_jobs import EXTRACT, Job, Patience
+from storage.rows.maintenance.model_jobs import EXTRACT, BatchLimits, Job
 
 ATTEMPTS: Final = 3
-PATIENCE: Final = Patience(
+BATCH_LIMITS: Final = BatchLimits(
     texts=20,
     characters=MAX_CHARACTERS,
     # Replies are long and hold few facts. Counting bytes keeps Chinese within the model's context.
@@ -28,26 +28,37 @@ RETRIED_TOGETHER: Final = 5
 
 
 def batch_of(jobs: Sequence[Job], rows: Mapping[MemoryId, Memory]) -> list[tuple[Job, Passage]]:
-    """The first job and those that fit its request, with their next passages."""
-    head = jobs[0]
-    failures = min(_failures(head), ATTEMPTS)
-    room = float(MAX_CHARACTERS >> failures)
+    """The first job and those that fit its request, with their next passages.
+
+    Each failure of the first job halves the size of the request.
+    """
+    head, *others = jobs
+    halvings = min(_failures(head), ATTEMPTS)
+    room = float(MAX_CHARACTERS // 2**halvings)
     first = rows[head.memory_id]
     passage = passage_of(first, head.start, int(room / _weight(first)))
     batch = [(head, passage)]
     room -= len(passage.text) * _weight(first)
-    for job in _companions(head, jobs[1:]):
+    for job in _companions(head, others):
         row = rows[job.memory_id]
-        if shared_labels(row) == shared_labels(first):
-            if (room := room - len(row.content) * _weight(row)) < 0:
-                break
-            batch.append((job, passage_of(row, 0, len(row.content) + MAX_CHARACTERS)))
+        if shared_labels(row) != shared_labels(first):
+            continue
+        room -= len(row.content) * _weight(row)
+        if room < 0:
+            break
+        whole_text = passage_of(row, 0, len(row.content) + MAX_CHARACTERS)
+        batch.append((job, whole_text))
     return batch
 
 
-def room_beside(job: Job, most: int) -> int:
-    """The room for other texts. The last attempt has none, in case the server refuses one."""
-    return most >> _failures(job) if _failures(job) < ATTEMPTS - 1 else 0
+def room_beside(job: Job, full_room: int) -> int:
+    """The room in a job's request for known claims or earlier turns. Each failure halves it."""
+    failures = _failures(job)
+    is_last_attempt = failures >= ATTEMPTS - 1
+    if is_last_attempt:
+        return 0  # the server may refuse one of those texts, and not the job's own
+    divisor: int = 2**failures
+    return full_room // divisor
 
 
 def _failures(job: Job) -> int:
@@ -55,16 +66,26 @@ def _failures(job: Job) -> int:
 
 
 def _companions(head: Job, others: Sequence[Job]) -> list[Job]:
-    alike = [each for each in others if not each.start and _failures(each) == _failures(head)]
-    if head.kind == EXTRACT and not _failures(head):
+    """The jobs that may share the request of `head`."""
+    if head.kind != EXTRACT:
+        return []
+    failures = _failures(head)
+    alike = [each for each in others if each.start == 0 and _failures(each) == failures]
+    if failures == 0:
         return alike
-    if head.kind == EXTRACT and _failures(head) == 1 and (head.was_cut_off or head.timeouts):
-        return [each for each in alike if each.was_cut_off or each.timeouts][: RETRIED_TOGETHER - 1]
+    if failures == 1 and _was_too_large(head):
+        too_large = [each for each in alike if _was_too_large(each)]
+        return too_large[: RETRIED_TOGETHER - 1]
     return []
+
+
+def _was_too_large(job: Job) -> bool:
+    """Whether the answer to a job's request was cut off or took too long."""
+    return job.was_cut_off or job.timeouts > 0
 
 
 def _weight(row: Memory) -> float:
     """How much of a request's room one character of a text takes."""
     if row.who != "assistant" or not row.content:
         return 1.0
-    return len(row.content.encode()) / len(row.content) / PATIENCE.reply_bytes
+    return len(row.content.encode()) / len(row.content) / BATCH_LIMITS.reply_bytes

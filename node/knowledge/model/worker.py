@@ -18,7 +18,7 @@ from typing import Final
 import trio
 
 from node.config.sections import LanguageModelSection
-from node.knowledge.model.batches import ATTEMPTS, PATIENCE, batch_of, room_beside
+from node.knowledge.model.batches import ATTEMPTS, BATCH_LIMITS, batch_of, room_beside
 from node.knowledge.model.conversation import MAX_CONTEXT_CHARACTERS
 from node.knowledge.model.dreams import dream
 from node.knowledge.model.errors import (
@@ -176,7 +176,7 @@ class ModelWorker:
     async def _next_job(self) -> bool:
         """Work on the oldest due job and those that share its request; False if there is none."""
         db = self._context.db
-        jobs = await db.read(model_jobs.next_batch, PATIENCE, self._context.now())
+        jobs = await db.read(model_jobs.next_batch, BATCH_LIMITS, self._context.now())
         if not jobs:
             return False
         rows = {each.id: each for each in await self.model.read([job.memory_id for job in jobs])}
@@ -216,8 +216,11 @@ class ModelWorker:
     async def _extract(self, agent: AgentProfile, batch: Sequence[tuple[Job, Passage]]) -> None:
         passages = [passage for _, passage in batch if passage.text.strip()]
         head, _ = batch[0]
-        rooms = (room_beside(head, x) for x in (MAX_KNOWN_BYTES, MAX_CONTEXT_CHARACTERS))
-        facts = await extract_passages(self.model, passages, *rooms) if passages else []
+        known_room = room_beside(head, MAX_KNOWN_BYTES)
+        context_room = room_beside(head, MAX_CONTEXT_CHARACTERS)
+        facts = []
+        if passages:
+            facts = await extract_passages(self.model, passages, known_room, context_room)
         if ended_by := {job.memory_id: job.ended_by for job, _ in batch if job.is_repeat}:
             facts = await self._context.db.read(only_lost_facts, facts, ended_by)
 

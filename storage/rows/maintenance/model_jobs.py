@@ -43,19 +43,23 @@ class Job(msgspec.Struct, frozen=True):
     """Whether the last answer about it was too long."""
 
 
-class Patience(msgspec.Struct, frozen=True):
-    """How long the turns of a live conversation wait for more."""
+class BatchLimits(msgspec.Struct, frozen=True):
+    """When the waiting turns of a live conversation are sent: once they fill a request or pause."""
 
     texts: int
+    """This many texts fill a request."""
     characters: int
-    """Either fills a request."""
+    """This many characters fill a request."""
     reply_bytes: int
     """This many bytes of an assistant's turn count as one character."""
     gaps: int
-    """A pause is so many times the longest recent gap between turns, within these bounds:"""
+    """A silence is a pause if it lasts this many times the longest recent gap between turns."""
     shortest_pause: timedelta
+    """A shorter silence is never a pause."""
     longest_pause: timedelta
+    """A longer silence is always a pause."""
     longest_wait: timedelta
+    """A turn is sent after this time, even without a pause."""
 
 
 class FactCounts(msgspec.Struct, frozen=True):
@@ -97,17 +101,17 @@ async def enqueue_summary(tx: Tx, session: Session, now: datetime) -> None:
     await tx.execute(SQL.enqueue_summary, now=now, **owner)
 
 
-async def next_batch(tx: Tx, patience: Patience, now: datetime) -> list[Job]:
+async def next_batch(tx: Tx, limits: BatchLimits, now: datetime) -> list[Job]:
     """The next due job, then others of its kind for the same agent, user, scope and sequence."""
     rows = await tx.fetch(
         SQL.next_batch,
-        limit=patience.texts,
-        characters=patience.characters,
-        reply_bytes=patience.reply_bytes,
-        gaps=patience.gaps,
-        shortest_pause=patience.shortest_pause,
-        longest_pause=patience.longest_pause,
-        waiting_since=now - patience.longest_wait,
+        limit=limits.texts,
+        characters=limits.characters,
+        reply_bytes=limits.reply_bytes,
+        gaps=limits.gaps,
+        shortest_pause=limits.shortest_pause,
+        longest_pause=limits.longest_pause,
+        waiting_since=now - limits.longest_wait,
         now=now,
     )
     return [Job(**dict(row)) for row in rows]

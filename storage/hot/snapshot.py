@@ -73,7 +73,7 @@ CHUNK: Final = 4 << 20
 SYNCED: Final = 16 * CHUNK
 """Bytes between calls of fdatasync, which bounds the delay of a commit on the same disk."""
 TIMEOUT_S: Final = 300.0
-PATIENCE_S: Final = 0.25
+WRITE_WAIT_S: Final = 0.25
 """Seconds that an erasure waits for a running write before it interrupts it."""
 _ROWS: Final[dict[str, np.dtype[Any]]] = {
     "labels": np.dtype("<i8"),  # ids in the HNSW index
@@ -268,8 +268,8 @@ class SnapshotFolder:
 
     @contextmanager
     def _interrupting(self) -> Iterator[None]:
-        """Take the lock; a write that keeps it for more than PATIENCE_S gives up."""
-        if not self._lock.acquire(timeout=PATIENCE_S):
+        """Take the lock; a write that keeps it for more than WRITE_WAIT_S gives up."""
+        if not self._lock.acquire(timeout=WRITE_WAIT_S):
             self._interrupts.add(threading.get_ident())
             self._lock.acquire()
             self._interrupts.remove(threading.get_ident())

@@ -331,7 +331,7 @@ def test_a_failing_disk_leaves_the_old_file(folder, full, resident, rng, monkeyp
 
 def test_an_erasure_interrupts_a_long_write_and_finds_the_old_file(folder, full, monkeypatch):
     folder.write(full, STAMP)
-    monkeypatch.setattr(snapshot, "PATIENCE_S", 0.0)
+    monkeypatch.setattr(snapshot, "WRITE_WAIT_S", 0.0)
     monkeypatch.setattr(snapshot, "write_image", lambda path, *_: (path.touch(), time.sleep(60)))
     started = threading.Event()
     with ThreadPoolExecutor(1) as pool:

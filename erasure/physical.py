@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from datetime import timedelta
+from enum import Enum, auto
 from functools import partial
 from typing import Final
 
@@ -51,12 +53,24 @@ STATISTICS: Final = "planner statistics of empty tables"
 ALL_STATISTICS: Final = "planner statistics"
 SERVER_WAL: Final = "write-ahead log of the database server"
 COPIES: Final = "copies of the write-ahead log"
+REWRITTEN: Final = "files of the database were rewritten"
+BACKUPS_CHANGED: Final = "the state of backups has changed"
 
 
 class FilesKept(Conflict):
     """The database keeps old files."""
 
     code = "files_kept"
+
+
+class _FileState(Enum):
+    """What this node's documents of an erasure say about its database files."""
+
+    CLEAN = auto()
+    HAS_OLD_BYTES = auto()
+    UNDOCUMENTED = auto()
+    """A peer has deleted the rows, but signs its receipt only once it is asked for one. No document
+    says that the files are clean, so a request to clean them rewrites them."""
 
 
 async def clean(ctx: ErasureContext, erasure_id: str) -> int:
@@ -77,21 +91,26 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
 async def clean_all(ctx: ErasureContext, ids: Sequence[str]) -> list[int]:
     """`clean` for exactly these erasures, with one rewrite; returns their numbers of addenda."""
     removals = {one: await ctx.db.read(_removals, ctx, one) for one in ids}
-    left = any([await ctx.db.read(_has_old_bytes, ctx, one) is not False for one in ids])
+    # Every erasure is read, so that one that is unknown or still running raises before the rewrite.
+    states = [await ctx.db.read(_state_of_files, ctx, one) for one in ids]
+    needs_rewrite = any(state is not _FileState.CLEAN for state in states)
     evidence: list[Evidence] = []
     not_covered = set(ctx.not_covered)
-    if left:
+    if needs_rewrite:
         await _rewrite_tables(ctx, evidence, not_covered)
         await _renew_log(ctx, evidence, not_covered)
     evidence.append(_known_of_backups(ctx))
     change = LateChange(
         AddendumKind.PHYSICAL,
-        "files of the database were rewritten" if left else "the state of backups has changed",
+        REWRITTEN if needs_rewrite else BACKUPS_CHANGED,
         evidence=tuple(evidence),
         not_covered=tuple(not_covered),
     )
     key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
-    signed = [await ctx.db.transact(_sign, ctx, one, n, key, change) for one, n in removals.items()]
+    signed = [
+        await ctx.db.transact(_sign, ctx, erasure_id, removals_before, key, change)
+        for erasure_id, removals_before in removals.items()
+    ]
     for one, count in zip(removals, signed, strict=True):
         if count:
             await tree_heads.publish(ctx, one)  # the signed Merkle root of the erasure log
@@ -106,14 +125,12 @@ def _known_of_backups(ctx: ErasureContext) -> Evidence:
         return Evidence("observation", "backups", now, "the node has made none")
     if window is None:
         return Evidence("observation", "backups", now, "not declared")
-    return Evidence("declaration", "backups", now, f"kept for {window / 86_400_000:g} days")
+    days = timedelta(milliseconds=window) / timedelta(days=1)
+    return Evidence("declaration", "backups", now, f"kept for {days:g} days")
 
 
-async def _has_old_bytes(tx: Tx, ctx: ErasureContext, erasure_id: str) -> bool | None:
-    """Whether this node's newest certificate, receipt or addendum names files with old bytes.
-
-    None without a document: a peer signs its receipt only after a notice, the request to erase.
-    """
+async def _state_of_files(tx: Tx, ctx: ErasureContext, erasure_id: str) -> _FileState:
+    """Read this node's newest certificate, receipt or addendum. Raises NotFound, StillRunning."""
     row = await erasures.get(tx, erasure_id)
     if row is None:
         raise NotFound("erasure not found")
@@ -121,14 +138,21 @@ async def _has_old_bytes(tx: Tx, ctx: ErasureContext, erasure_id: str) -> bool |
         raise StillRunning()
     # A chain is this node's certificate or receipt, followed by its addenda.
     chains = addenda.chains(ctx, row, await erasures.documents(tx, erasure_id))
-    return any(addenda.pending_after(chain).physical for chain in chains) if chains else None
+    if not chains:
+        return _FileState.UNDOCUMENTED
+    if any(addenda.pending_after(chain).physical for chain in chains):
+        return _FileState.HAS_OLD_BYTES
+    return _FileState.CLEAN
 
 
 async def _others_with_old_bytes(tx: Tx, ctx: ErasureContext, erasure_id: str) -> list[str]:
     """The newest other erasures whose documents name files with old bytes."""
     rows = await erasures.page(tx, handle=None, state=None, before=None, limit=MAX_AT_ONCE)
     ids = [row["erasure_id"] for row in rows if reached(row["state"], State.CERTIFIED)]
-    return [one for one in ids if one != erasure_id and await _has_old_bytes(tx, ctx, one)]
+    others = [one for one in ids if one != erasure_id]
+    return [
+        one for one in others if await _state_of_files(tx, ctx, one) is _FileState.HAS_OLD_BYTES
+    ]
 
 
 async def _removals(tx: Tx, ctx: ErasureContext, erasure_id: str) -> int:

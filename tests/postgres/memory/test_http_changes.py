@@ -13,6 +13,7 @@ from erasure import driver
 from gossip.drivers.copies import inbound
 from node.api import problems
 from node.memory import forget as ending
+from node.search import recall as local_search
 from storage.errors import MnemeshError, SaveFailed, Tombstoned
 from storage.model import ReadPolicy, id_text, parse_id
 from storage.postgres.database_errors import (
@@ -24,6 +25,7 @@ from storage.postgres.database_errors import (
 from tests.support.memory import lit
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge, served
+from tests.support.spies import spy
 
 __all__ = ["edge", "port", "served"]
 
@@ -587,10 +589,26 @@ async def test_a_reply_tells_what_was_done_for_it(edge: Edge) -> None:
     assert [stage["name"] for stage in fast["meta"]["stages"]] == ["hot"]
 
 
-@pytest.mark.parametrize("deadline", [0, -5, 10**9, "soon", "1_000"])
-async def test_a_deadline_is_moved_into_its_bounds(edge: Edge, deadline: Any) -> None:
-    body = {"query": "harbour", "deadline_ms": deadline}
+@pytest.mark.parametrize(
+    ("deadline_ms", "deadline_s"),
+    [
+        (0, 0.001),
+        (-5, 0.001),
+        (250, 0.25),
+        ("250", 0.25),
+        (10**9, 60),
+        ("soon", None),
+        ("1_000", None),
+    ],
+)
+async def test_a_deadline_is_moved_into_its_bounds(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch, deadline_ms: Any, deadline_s: float | None
+) -> None:
+    """A value that is no integer leaves the search its default deadline."""
+    searches = spy(monkeypatch, local_search, "recall")
+    body = {"query": "harbour", "reach": "local", "deadline_ms": deadline_ms}
     assert (await edge.post("/api/memory/recall", body)).status_code == 200
+    assert [query.deadline_s for _, query in searches] == [deadline_s]
 
 
 # --- lists ----------------------------------------------------------------------------------------

@@ -5,7 +5,7 @@ Only such optional marks are removed. The vowel signs of Indic and Southeast Asi
 letters in their own right, so they stay.
 
 These spellings are indexed in addition to the word as written. An exact match therefore ranks
-higher, and peers of earlier releases, which know only the written form, still understand ours.
+higher.
 """
 
 from __future__ import annotations

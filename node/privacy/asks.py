@@ -21,7 +21,7 @@ import msgspec
 
 from node.privacy.finder import SubjectHoldings
 from storage.rows.privacy.holds import HoldFacts
-from storage.rows.privacy.personal_texts import Entry, Id, Moment, Text, Whose
+from storage.rows.privacy.personal_texts import Entry, Id, Moment, Text, TextFilter
 from storage.rows.privacy.restrictions import RestrictedMemory
 
 MAX_IDS: Final = 2_000
@@ -37,38 +37,38 @@ class _Tagged(msgspec.Struct, frozen=True, tag=True):
 
 
 class Describe(_Tagged, frozen=True):
-    whose: Whose
+    whose: TextFilter
 
 
 class ListTexts(_Tagged, frozen=True):
-    whose: Whose
+    whose: TextFilter
     after: bytes
 
 
 class ReadTexts(_Tagged, frozen=True):
-    whose: Whose
+    whose: TextFilter
 
 
 class ExportMemories(_Tagged, frozen=True):
-    whose: Whose
+    whose: TextFilter
 
 
 class ExportRecords(_Tagged, frozen=True):
     """A user's rows that are no live memories, from the record with this number on."""
 
-    whose: Whose
+    whose: TextFilter
     start: Count
 
 
 class Restrict(_Tagged, frozen=True):
     """Restrict a user or some memories, as a part of the restriction of the time `at`."""
 
-    whose: Whose
+    whose: TextFilter
     at: Moment
 
 
 class Lift(_Tagged, frozen=True):
-    whose: Whose
+    whose: TextFilter
 
 
 class ListRestricted(_Tagged, frozen=True):
@@ -79,7 +79,7 @@ class ListRestricted(_Tagged, frozen=True):
 class PlaceHold(_Tagged, frozen=True):
     """Place a part of the hold of the time `at`."""
 
-    whose: Whose
+    whose: TextFilter
     facts: HoldFacts
     at: Moment
 

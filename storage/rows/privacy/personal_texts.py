@@ -23,7 +23,7 @@ Within: TypeAlias = Collection[ProjectId | None] | None
 """The projects in sight, with None for what is in no project; or None for everything."""
 
 
-class Whose(msgspec.Struct, frozen=True, omit_defaults=True):
+class TextFilter(msgspec.Struct, frozen=True, omit_defaults=True):
     """The rows for which all fields hold that are set. `owner` is an agent or a project."""
 
     user_id: str | None = None
@@ -66,31 +66,31 @@ class Text(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 async def entries(
-    tx: Tx, whose: Whose, within: Within, own: NodeId, *, after: bytes, limit: int
+    tx: Tx, wanted: TextFilter, within: Within, own: NodeId, *, after: bytes, limit: int
 ) -> list[Entry]:
     """Up to `limit` entries after an id, in id order."""
     await tx.execute(memories.SQL.plan_for_values)
-    values = _values(whose, within)
+    values = _values(wanted, within)
     rows = await tx.fetch(SQL.entries, node_id=own, after=after, limit=limit, **values)
     return [Entry(*row) for row in rows]
 
 
-async def texts(tx: Tx, whose: Whose, within: Within, now: datetime) -> list[Text]:
-    """The texts with the `ids` of `whose`, in any order."""
+async def texts(tx: Tx, wanted: TextFilter, within: Within, now: datetime) -> list[Text]:
+    """The texts with the `ids` of `wanted`, in any order."""
     await tx.execute(memories.SQL.plan_for_values)
-    return [Text(**row) for row in await tx.fetch(SQL.texts, now=now, **_values(whose, within))]
+    return [Text(**row) for row in await tx.fetch(SQL.texts, now=now, **_values(wanted, within))]
 
 
-async def memory_ids(tx: Tx, whose: Whose, within: Within) -> list[bytes]:
+async def memory_ids(tx: Tx, wanted: TextFilter, within: Within) -> list[bytes]:
     """The ids of the memories, in order."""
     await tx.execute(memories.SQL.plan_for_values)
-    return [row["id"] for row in await tx.fetch(SQL.memory_ids, **_values(whose, within))]
+    return [row["id"] for row in await tx.fetch(SQL.memory_ids, **_values(wanted, within))]
 
 
-def _values(whose: Whose, within: Within) -> dict[str, Any]:
+def _values(wanted: TextFilter, within: Within) -> dict[str, Any]:
     return {
-        "user": None if whose.user_id is None else user_digest(whose.user_id),
-        "owner": None if whose.owner is None else whose.owner.id,
-        "ids": None if whose.ids is None else list(whose.ids),
+        "user": None if wanted.user_id is None else user_digest(wanted.user_id),
+        "owner": None if wanted.owner is None else wanted.owner.id,
+        "ids": None if wanted.ids is None else list(wanted.ids),
         "within": None if within is None else [each or b"" for each in within],
     }

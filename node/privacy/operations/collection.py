@@ -23,7 +23,7 @@ from node.privacy.members import UNREADABLE
 from node.privacy.operations.desk import OfficersDesk
 from node.privacy.operations.reach import PARTLY_SEEN, NodeReached, in_parts, officer_of, outcome
 from storage.model import NodeId
-from storage.rows.privacy.personal_texts import Entry, Section, Text, Whose
+from storage.rows.privacy.personal_texts import Entry, Section, Text, TextFilter
 
 A = TypeVar("A", bound=asks.Answer)
 
@@ -39,7 +39,7 @@ class Source:
     """A node, with what it has said about the data, and why it was not read, or only in part."""
 
     node_id: NodeId
-    whose: Whose
+    whose: TextFilter
     descriptions: list[asks.Description] = field(default_factory=list)
     why_not: str | None = None
     has_failed: bool = False
@@ -48,7 +48,9 @@ class Source:
 class Collection:
     """Call `begin` first. A member that fails is left out from then on, but this node raises."""
 
-    def __init__(self, call: Call, asked: Mapping[NodeId, Whose], unasked: Mapping[NodeId, str]):
+    def __init__(
+        self, call: Call, asked: Mapping[NodeId, TextFilter], unasked: Mapping[NodeId, str]
+    ):
         """`unasked` has the nodes that may have more, each with the reason."""
         self._call = call
         self._desk = OfficersDesk(call.services)
@@ -164,7 +166,7 @@ def _fail(source: Source, why: str) -> None:
     source.has_failed = True
 
 
-def _by_source(batch: Sequence[tuple[Entry, Source]]) -> dict[Source, Whose]:
+def _by_source(batch: Sequence[tuple[Entry, Source]]) -> dict[Source, TextFilter]:
     ids: defaultdict[Source, list[bytes]] = defaultdict(list)
     for entry, source in batch:
         ids[source].append(entry.id)

@@ -33,7 +33,7 @@ from node.privacy.zip_stream import ZipStream
 from storage.errors import InvalidInput
 from storage.model import id_text
 from storage.rows.mesh import former_members
-from storage.rows.privacy.personal_texts import Entry, Text, Whose
+from storage.rows.privacy.personal_texts import Entry, Text, TextFilter
 
 STEP: Final = "export"
 REVOKED: Final = "it was revoked from the project; see `mnemesh project wiped`"
@@ -126,18 +126,20 @@ async def copy_matches(call: Call, given: CopyMatchesInput) -> Reply[bytes]:
     owner = call.credential.bound
     listed = {call.services.local.node_id: {*given.memories}}
     listed |= reach.listed_by_node(call, given.elsewhere)
-    asked = {node_id: Whose(owner=owner, ids=sorted(ids)) for node_id, ids in listed.items()}
+    asked = {node_id: TextFilter(owner=owner, ids=sorted(ids)) for node_id, ids in listed.items()}
     unasked = dict.fromkeys(map(call.member, given.not_searched), reach.NOT_SEARCHED)
     collection = Collection(call, asked, unasked)
     await collection.begin()
-    job = _Job(call, collection, Whose(owner=owner), given.subject_request, Mentions(given.words))
+    job = _Job(
+        call, collection, TextFilter(owner=owner), given.subject_request, Mentions(given.words)
+    )
     return Reply(stream=job.noted(job.archive(job.text_lines)), media_type=ZIP)
 
 
 async def _of_user(call: Call, given: CopyUserInput) -> _Job:
     services = call.services
     own = services.local.node_id
-    whose = Whose(given.user_id, await owner_of(call, given))
+    whose = TextFilter(given.user_id, await owner_of(call, given))
     await reach.check_request(call, given.subject_request)
     homes = reach.homes_of(call, whose.owner)
     is_own_agent = whose.owner is not None and services.local.keys.has_agent(whose.owner.id)
@@ -157,7 +159,7 @@ class _Job(msgspec.Struct, frozen=True):
 
     call: Call
     collection: Collection
-    whose: Whose
+    whose: TextFilter
     request: int | None
     mentions: Mentions | None = None  # for the matches of a search
 

@@ -27,7 +27,7 @@ from storage.errors import Conflict, InvalidInput, NotFound, ScopeErased
 from storage.model import OWNERS, AgentId, NodeId, ProjectId, Scope, ScopeKind, id_text
 from storage.rows.deletion import holdings
 from storage.rows.privacy import holds, personal_texts, restrictions
-from storage.rows.privacy.personal_texts import Whose, Within
+from storage.rows.privacy.personal_texts import TextFilter, Within
 from storage.user_scope import UserScope, user_digest
 
 MAX_ENTRIES: Final = 10_000
@@ -88,7 +88,7 @@ class OfficersDesk:
                     await legal_holds.release(services.erasure, number, requester)
                 return asks.Changed(len(numbers))
 
-    async def _describe(self, whose: Whose, within: Within) -> asks.Description:
+    async def _describe(self, whose: TextFilter, within: Within) -> asks.Description:
         services = self._services
         config = services.reloader.current
         now = services.local.wall()
@@ -108,7 +108,7 @@ class OfficersDesk:
         servers = sorted({urlsplit(url).hostname or "" for url in urls if url})
         return asks.Description(held, servers, await self._is_partial(whose, within))
 
-    async def _is_partial(self, whose: Whose, within: Within) -> bool:
+    async def _is_partial(self, whose: TextFilter, within: Within) -> bool:
         """The answer is the same for every user, so it does not tell who is out of sight."""
         if within is None or whose.user_id is None or whose.owner is not None:
             return False
@@ -116,7 +116,7 @@ class OfficersDesk:
         found = await self._services.db.read(read_holdings, digest, (), projects=within)
         return found.has_unseen_users
 
-    async def _list_texts(self, whose: Whose, within: Within, after: bytes) -> asks.Entries:
+    async def _list_texts(self, whose: TextFilter, within: Within, after: bytes) -> asks.Entries:
         own = self._services.local.node_id
         entries = await self._services.db.read(
             personal_texts.entries, whose, within, own, after=after, limit=MAX_ENTRIES
@@ -154,7 +154,7 @@ class OfficersDesk:
         user_id = ask.whose.user_id
         assert user_id is not None
         if ask.whose.owner is not None:
-            return [UserScope.of(self._scope(Whose(owner=ask.whose.owner), within), user_id)]
+            return [UserScope.of(self._scope(TextFilter(owner=ask.whose.owner), within), user_id)]
         await services.store_waiting()
         own = await trio.to_thread.run_sync(services.local.keys.agent_ids)
         profiles = filter(None, map(services.agents.known, own))
@@ -189,7 +189,7 @@ class OfficersDesk:
         await legal_holds.place(services.erasure, held, ask.facts, at=ask.at, is_part=True)
         return 1
 
-    def _scope(self, whose: Whose, within: Within) -> Scope:
+    def _scope(self, whose: TextFilter, within: Within) -> Scope:
         """The agent, the project or its user. Raises NotFound unless the officer may see it."""
         owner = whose.owner
         if owner is None:
@@ -204,7 +204,7 @@ class OfficersDesk:
         return {each: self._services.agents.display_name(each) or id_text(each) for each in {*ids}}
 
 
-def _check(whose: Whose, kind: type[asks.Ask]) -> None:
+def _check(whose: TextFilter, kind: type[asks.Ask]) -> None:
     """Raise InvalidInput for an ask that would cover more than one person's data."""
     if whose.owner is not None and whose.owner.kind not in OWNERS:
         raise InvalidInput("the owner must be an agent or a project")

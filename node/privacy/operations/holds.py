@@ -42,7 +42,7 @@ from storage.errors import InvalidInput, NotFound
 from storage.model import MemoryId, NodeId, Scope, ScopeKind, id_text, iso_time
 from storage.rows.privacy import data_subjects, holds, restrictions
 from storage.rows.privacy.holds import Hold, HoldFacts
-from storage.rows.privacy.personal_texts import Whose
+from storage.rows.privacy.personal_texts import TextFilter
 
 MAX_HELD: Final = 10_000
 """Maximum memories per hold."""
@@ -158,11 +158,11 @@ async def place_hold(call: Call, given: HoldInput) -> HoldInfo:
         elsewhere.update(await _former_copies(call, given.memories or []))
         await _check_stored(call, {*(given.memories or ())} - elsewhere)
         ids = sorted(elsewhere.union(given.memories or ()))
-        return await hold_everywhere(call, ids, Whose(ids=ids), facts, given.repeats)
+        return await hold_everywhere(call, ids, TextFilter(ids=ids), facts, given.repeats)
     scope = await find_scope(call, given.scope)
     if isinstance(scope, str):
         raise InvalidScope("it was erased; place a hold on the remaining memories by their ids")
-    return await hold_everywhere(call, scope, Whose(owner=scope), facts, given.repeats)
+    return await hold_everywhere(call, scope, TextFilter(owner=scope), facts, given.repeats)
 
 
 async def _check_stored(call: Call, ids: Collection[MemoryId]) -> None:
@@ -183,7 +183,11 @@ async def _former_copies(call: Call, ids: list[MemoryId]) -> dict[MemoryId, Node
 
 
 async def hold_everywhere(
-    call: Call, held: Scope | list[MemoryId], whose: Whose, facts: HoldFacts, repeats: int | None
+    call: Call,
+    held: Scope | list[MemoryId],
+    whose: TextFilter,
+    facts: HoldFacts,
+    repeats: int | None,
 ) -> HoldInfo:
     """Place a hold here, unless it `repeats` one, and its parts on the members."""
     members = reach.members_of(call, whose.owner)
@@ -320,7 +324,7 @@ async def restrict(call: Call, given: RestrictionInput) -> Restricted:
     reached = {bytes.fromhex(each.node_id) for each in nodes if each.reached}
     unsearched = [reach.outcome(call, each, reach.NOT_SEARCHED) for each in not_searched]
     await reach.note_step(
-        call, given.subject_request, RESTRICTION_STEP, Whose(), nodes + unsearched
+        call, given.subject_request, RESTRICTION_STEP, TextFilter(), nodes + unsearched
     )
     left = {id_text(one): home.hex() for one, home in done.elsewhere.items() if home not in reached}
     return Restricted([*map(id_text, done.new)], left, nodes or UNSET)
@@ -342,9 +346,9 @@ def _listed_elsewhere(call: Call, given: LiftInput) -> dict[NodeId, set[MemoryId
 
 
 async def _change_listed(
-    call: Call, listed: Mapping[NodeId, set[MemoryId]], ask: Callable[[Whose], asks.Ask]
+    call: Call, listed: Mapping[NodeId, set[MemoryId]], ask: Callable[[TextFilter], asks.Ask]
 ) -> list[NodeReached]:
-    parts = {home: reach.in_parts(Whose(ids=sorted(ids))) for home, ids in listed.items()}
+    parts = {home: reach.in_parts(TextFilter(ids=sorted(ids))) for home, ids in listed.items()}
     return await reach.change_members(call, {home: [*map(ask, parts[home])] for home in parts})
 
 

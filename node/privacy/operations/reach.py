@@ -23,7 +23,7 @@ from node.privacy.operations.names import node_names
 from storage.errors import Conflict, NotFound
 from storage.model import MemoryId, NodeId, ProjectId, Scope
 from storage.rows.privacy import subject_requests
-from storage.rows.privacy.personal_texts import Whose
+from storage.rows.privacy.personal_texts import TextFilter
 
 MAX_LISTED: Final = 10_000
 """The most matches of one node in a call."""
@@ -94,7 +94,7 @@ def listed_by_node(call: Call, elsewhere: Iterable[MatchesAt]) -> dict[NodeId, s
     return listed
 
 
-def in_parts(whose: Whose) -> Iterator[Whose]:
+def in_parts(whose: TextFilter) -> Iterator[TextFilter]:
     """One for each ask, since an ask has room for only so many ids."""
     if whose.ids is None:
         yield whose
@@ -145,7 +145,7 @@ async def check_request(call: Call, number: int | None) -> None:
 
 
 async def note_step(
-    call: Call, number: int | None, step: str, whose: Whose, nodes: Sequence[NodeReached]
+    call: Call, number: int | None, step: str, whose: TextFilter, nodes: Sequence[NodeReached]
 ) -> None:
     """Record in the request which nodes a step has missed, until it is repeated and reaches them.
 

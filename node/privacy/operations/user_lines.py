@@ -17,7 +17,7 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.memory import memories
 from storage.rows.privacy import restrictions
-from storage.rows.privacy.personal_texts import Whose, Within
+from storage.rows.privacy.personal_texts import TextFilter, Within
 from storage.table_registry import TableTier
 from storage.user_scope import UserScope
 
@@ -65,7 +65,7 @@ class RecordPlans:
         self._services = services
         self._plans: dict[tuple[str, bytes], Plan] = {}
 
-    async def lines(self, actor: str, whose: Whose, within: Within, start: int) -> asks.Lines:
+    async def lines(self, actor: str, whose: TextFilter, within: Within, start: int) -> asks.Lines:
         """The records from the one with the number `start` on. Raises Conflict."""
         if whose.user_id is None:
             raise InvalidInput("a user is required")
@@ -81,7 +81,7 @@ class RecordPlans:
                 del self._plans[next(iter(self._plans))]
         return lines
 
-    async def _plan(self, whose: Whose, within: Within) -> Plan:
+    async def _plan(self, whose: TextFilter, within: Within) -> Plan:
         db = self._services.db
         seen: set[tuple[str, str]] = set()
         plan = []
@@ -116,7 +116,7 @@ class RecordPlans:
         return b"".join(encode(each) + b"\n" for each in records)
 
 
-async def _visible_scopes(tx: Tx, whose: Whose, within: Within) -> list[UserScope]:
+async def _visible_scopes(tx: Tx, whose: TextFilter, within: Within) -> list[UserScope]:
     """Scopes that together cover the user's rows in sight, and none that is out of sight."""
     assert whose.user_id is not None
     found = await users.owners(tx, whose.user_id)

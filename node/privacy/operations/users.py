@@ -69,7 +69,7 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import holdings, user_scopes
 from storage.rows.deletion.holdings import PeerCopies
 from storage.rows.privacy import restrictions
-from storage.rows.privacy.personal_texts import Whose
+from storage.rows.privacy.personal_texts import TextFilter
 from storage.user_scope import UserScope
 
 
@@ -467,7 +467,7 @@ async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction
     Unless it is for one agent, every member that allows this node does the same; `nodes` names the
     others.
     """
-    whose = Whose(given.user_id, await owner_of(call, given))
+    whose = TextFilter(given.user_id, await owner_of(call, given))
     await reach.check_request(call, given.subject_request)
     done = await _change_everywhere(call, asks.Restrict(whose, call.services.local.wall()))
     await reach.note_step(call, given.subject_request, RESTRICTION_STEP, whose, done.nodes or ())
@@ -477,7 +477,7 @@ async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction
 @operation(Permission.ERASE, Route("POST", "/api/users/unrestrict"), rate="admin")
 async def unrestrict_user(call: Call, given: LiftUserInput) -> UserRestriction:
     """Lift the restriction of a user and of all their memories, on the same nodes."""
-    whose = Whose(given.user_id, await owner_of(call, given))
+    whose = TextFilter(given.user_id, await owner_of(call, given))
     return await _change_everywhere(call, asks.Lift(whose))
 
 
@@ -490,7 +490,7 @@ async def _change_everywhere(call: Call, ask: asks.Restrict | asks.Lift) -> User
     return UserRestriction(isinstance(ask, asks.Restrict), here.count, others, nodes or UNSET)
 
 
-async def _other_nodes(call: Call, whose: Whose) -> list[str]:
+async def _other_nodes(call: Call, whose: TextFilter) -> list[str]:
     """The other members that have their own agents in the scope."""
     if whose.owner is None or whose.user_id is None:
         return [each.hex() for each in reach.members_of(call, None)]
@@ -509,4 +509,6 @@ async def hold_user(call: Call, given: HoldUserInput) -> HoldInfo:
     """
     facts = hold_facts(call, given.ground, given.by, given.review_date)
     user = await _user(call, given)
-    return await hold_everywhere(call, user, Whose(given.user_id, user.owner), facts, given.repeats)
+    return await hold_everywhere(
+        call, user, TextFilter(given.user_id, user.owner), facts, given.repeats
+    )

@@ -22,7 +22,7 @@ from node.privacy.operations import collection, desk
 from storage.errors import MnemeshError
 from storage.model import Scope, ScopeKind
 from storage.rows.privacy import data_subjects
-from storage.rows.privacy.personal_texts import Whose
+from storage.rows.privacy.personal_texts import TextFilter
 from storage.users import is_user_record
 from tests.support.mesh import MeshNode, Town, until
 
@@ -218,13 +218,13 @@ async def test_a_member_refuses_what_is_not_one_persons_or_not_shared(town: Town
     secret = await note(port, "singer", "of the choir")
     choir = Scope(ScopeKind.PROJECT, port.services.access.current.find("choir").project_id)
     officer = Officer(office.mesh, bytes(32), None)
-    by_id = Whose(ids=[bytes.fromhex(secret.replace("-", ""))])
+    by_id = TextFilter(ids=[bytes.fromhex(secret.replace("-", ""))])
     now = office.services.local.wall()
     assert (await officer.request(port.id, asks.ReadTexts(by_id), asks.Texts)).texts == []
     assert (await officer.request(port.id, asks.Restrict(by_id, now), asks.Changed)).count == 0
-    records = asks.ExportRecords(Whose("cara", choir), 0)
+    records = asks.ExportRecords(TextFilter("cara", choir), 0)
     assert (await officer.request(port.id, records, asks.Lines)).data == b""
-    for ask in (asks.ListTexts(Whose(), b""), asks.Restrict(Whose("cara", choir), now)):
+    for ask in (asks.ListTexts(TextFilter(), b""), asks.Restrict(TextFilter("cara", choir), now)):
         with pytest.raises(NotAnswered):
             await officer.request(port.id, ask, asks.Changed)
     assert (await call(port, "list_restricted"))["memories"] == []

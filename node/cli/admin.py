@@ -61,7 +61,6 @@ def token() -> None:
     help="Valid for this end user only; for the roles agent and readonly.",
 )
 @click.option("--all-users", is_flag=True, help="May also list and search across end users.")
-@click.option("--user", "old_label", metavar="TEXT", help="An earlier name of --label.")
 @click.option(
     "--label",
     metavar="TEXT",
@@ -89,7 +88,6 @@ def token_create(
     project_name: str | None,
     user_id: str | None,
     all_users: bool,
-    old_label: str | None,
     label: str | None,
     ttl: int | None,
     offline: bool,
@@ -115,8 +113,6 @@ def token_create(
     scope = {name: value for name, value in bounds.items() if value is not None}
     if len(scope) + everything != 1:
         raise Failure("specify the token's scope: --all, --agent NAME or --project NAME")
-    if old_label is not None:
-        click.echo("--user only labels the token; --user-id binds it to an end user", err=True)
     if offline:
         if user_id is not None:
             raise Failure("--offline and --user-id cannot be combined")
@@ -129,7 +125,7 @@ def token_create(
             role=role,
             scope="all" if everything else scope,
             ttl_seconds=ttl,
-            label=label or old_label,
+            label=label,
             user_id=user_id,
             all_users=all_users or None,
         )

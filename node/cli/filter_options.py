@@ -127,15 +127,17 @@ filter_options: Final = combined(
 )
 """The fields of `OwnFilters`, for commands that work on an agent's own memories."""
 
-_by: Final = partial(_filter, metavar="AGENT", help="Only what this agent wrote.")
-"""The filter `agent`. The option `--agent` names the agent that a command acts for."""
+watch_filter_options: Final = combined(
+    filter_options,
+    _filter("--by", metavar="AGENT", help="Only what this agent wrote."),
+)
+"""The filters that make sense for new memories.
 
-watch_filter_options: Final = combined(filter_options, _by("--by", "by"))
-"""The filters that make sense for new memories; `--about` names a subject there."""
+`--by` is the filter `agent`, since the option `--agent` names the agent that a command acts for.
+"""
 
 hit_filter_options: Final = combined(
-    filter_options,
-    _by("--by", "--about", "by"),
+    watch_filter_options,
     # l1 summarises similar memories, l2 similar l1 clusters; a beacon is an l2 that lasted a day.
     _filter(
         "--kind",

@@ -41,10 +41,7 @@ async def measure(services: Services) -> None:
     metrics.database.connections.labels("open").set(size)
     metrics.database.connections.labels("idle").set(idle)
     metrics.database.size_bytes.set(await services.db.read_committed(node_state.database_bytes))
-    metrics.gossip.hlc_parked.set(0)  # for dashboards of the first release
-    metrics.gossip.quarantined.set(
-        mesh.replica.quarantined()
-    )  # 1: a project may have missed deletions
+    metrics.gossip.quarantined.set(mesh.replica.quarantined())
     metrics.gossip.relay_cache_bytes.set(mesh.relay.size_bytes)  # texts in transit between peers
     set_counts(metrics.gossip.members, Counter(member.status for member in views.members(mesh)))
     # Holders are peers with a copy of a memory.

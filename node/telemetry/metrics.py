@@ -99,7 +99,6 @@ class GossipMetrics:
     holders_rows: Annotated[Gauge, "Known copies at peers"]
     tomb_pending: Annotated[Gauge, "Tombstones not yet acknowledged by a peer"]
     tomb_oldest_pending_seconds: Annotated[Gauge, "Age of the oldest of those tombstones"]
-    hlc_parked: Annotated[Gauge, "Always 0: records stamped in the future are not held back"]
     # Forgotten: permanently deleted. G1, G4 and G9 are label values; repair is anti-entropy sync.
     resurrection_blocked_total: Annotated[
         Counter, "Forgotten memories kept out: G1 walk, G4 repair, G9 import", "guard"

@@ -53,8 +53,7 @@ def classes_by_code() -> dict[str, list[ErrorClass]]:
     """The classes that declare each code. Imports every module of the server."""
     for package in (node, gossip, erasure, storage):
         for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
-            needs_framework = module.name.startswith("node.adapters.")
-            if not module.name.endswith("__main__") and not needs_framework:
+            if not module.name.endswith("__main__"):
                 importlib.import_module(module.name)
     classes: dict[str, list[ErrorClass]] = defaultdict(list)
     for kind in (*_class_tree(MnemeshError), *_class_tree(ClientError)):

@@ -20,7 +20,7 @@ from storage.settings import EmbeddedSettings
 from tests.e2e.programs import programs
 from tests.support import prepared_cluster
 from tests.upgrade.launch import COPIES
-from tests.upgrade.replay import RELEASES, Caller, run_import, until
+from tests.upgrade.replay import COMMITS, RELEASES, Caller, run_import, until
 
 
 def unpack(commit: str, folder: Path) -> Path:
@@ -34,8 +34,9 @@ def recorded_answers(commit: str) -> dict[str, Any]:
     return json.loads((RELEASES / commit / "answers.json").read_bytes())
 
 
-def recorded_surface(commit: str) -> set[str]:
-    return set((RELEASES / commit / "surface.txt").read_text(encoding="utf-8").splitlines())
+def recorded_surface() -> set[str]:
+    """The facts of the last release, as `surface.py` lists them."""
+    return set((RELEASES / COMMITS[-1] / "surface.txt").read_text(encoding="utf-8").splitlines())
 
 
 async def load_database(target: dict[str, Any], workspace: Path) -> None:

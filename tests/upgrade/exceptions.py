@@ -12,20 +12,12 @@ from collections.abc import Iterable
 from tests.upgrade.replay import FIRST, NINTH, since
 
 BROKEN_AFTER_FIRST = (
-    # A token must name its scope.
-    r"^scope is required in http POST /api/auth/token ",
-    # These were required before, too, though OpenAPI did not say so.
-    r" is required in http POST \S+ body\.(invitation|scope)$",
     # An export has ids instead of names, which can be reused after an erasure.
     r"^/api/memory/export\[\]\.(agent_id|project) was '\w+' and is '[-0-9a-f]{36}'$",
     # The id of an event no longer reveals how much other agents write.
     r"/history\.events\[\]\.id was \d+ and is \d+$",
-    # The old names of arguments are keywords beside the new ones.
-    r"^python node\.client\.\w+\((place|patience_s)\) (at|defaults to) ",
     # Agents appear in their project again when their nodes have exchanged their new ids.
     r"^/api/projects\.projects\[\]\.agents had ",
-    # Results no longer carry the number of their request.
-    r"^python node\.client\.(Answer|Delivery|Forgotten|Remembered)(\(id\)|\.id|\(\w+\) at \d)$",
 )
 BROKEN_AFTER_NINTH = (
     # The node scrubs turns unless a call opts out.
@@ -33,6 +25,12 @@ BROKEN_AFTER_NINTH = (
     r"^mcp tool save_conversation\.scrub$",
     # A model names the user only where the operator allows it.
     r"^mcp tool \w+\.user_id$",
+    # These were the names of 0.1 for `address`, `connect_timeout_s`, `--by` and `--label`.
+    r"^python mnemesh\.\w+\((place|patience_s)\)$",
+    r"^cli mnemesh (recall|list|context) --about$",
+    r"^cli mnemesh token create --user$",
+    # It was always 0.
+    r"^metric mnemesh_gossip_hlc_parked$",
 )
 
 EXCEPTIONS = {FIRST: BROKEN_AFTER_FIRST, NINTH: BROKEN_AFTER_NINTH}

@@ -11,7 +11,7 @@ every kind of data; from 0.3 on, a third one joins by ticket. The results go to 
   also what each member held and had delivered; from 0.7 on, the same for the project `launch`,
   which `record_launch.py` fills; from 0.8 on, also for the project `garage` of `record_garage.py`;
   from 0.9 on, also for the project `clinic` of `record_clinic.py`, and for `record_defaults.py`.
-- `surface.txt`: see `surface.py`.
+- `surface.txt`: see `surface.py`. Only that of the last release is kept.
 
 Record each new release once and commit the folder. The archive knows no address but a former
 loopback port of `a`, so a test that starts other nodes from it configures where they dial.

@@ -2,14 +2,13 @@
 
 A release keeps its promises when each of its lines is still there. Lines that end in `required`
 count the other way round: nothing that existed may get a new one. This file imports nothing of the
-tests, so that the interpreter of an earlier release can run it.
+tests, so that the interpreter of an installed release can run it.
 """
 
 from __future__ import annotations
 
 import importlib
 import importlib.metadata
-import importlib.util
 import inspect
 import re
 import typing
@@ -18,6 +17,8 @@ from typing import Any
 
 import click
 from click.testing import CliRunner
+
+import mnemesh
 
 ADAPTERS = ("langchain", "langgraph", "openai_agents")
 PACKAGES = ("mnemesh", "node", "gossip", "erasure", "storage")
@@ -52,15 +53,13 @@ def installed() -> set[str]:
     """Python names, commands and extras of the mnemesh that this interpreter imports."""
     from node.cli.main import cli
 
-    modules = ["node.client"]
-    if importlib.util.find_spec("node.adapters"):
-        modules += [f"node.adapters.{name}" for name in ADAPTERS]
     extras = importlib.metadata.metadata("mnemesh").get_all("Provides-Extra") or ()
     facts = {f"extra {name}" for name in extras} | set(_command(cli, "cli mnemesh"))
-    if importlib.util.find_spec("mnemesh"):
-        facts.update(_module("mnemesh", ("open", "open_async", "EmbeddedClient")))
-        facts.update(_module("mnemesh.client.operations", ("Api",)))
-    return facts.union(*map(_module, modules))
+    facts.update(_module("mnemesh", [*mnemesh.__all__, "open"]))
+    facts.update(_module("mnemesh.generated.operations", ["Api"]))
+    for name in ADAPTERS:
+        facts.update(_module(f"mnemesh.adapters.{name}"))
+    return facts
 
 
 def served(openapi: Mapping[str, Any], metrics: str, mcp: Mapping[str, Any]) -> set[str]:
@@ -82,8 +81,7 @@ def _module(name: str, names: Sequence[str] = ()) -> Iterator[str]:
     module = importlib.import_module(name)
     names = names or getattr(module, "__all__", ())
     names = names or [n for n in dir(module) if n.startswith("Mnemesh")]
-    client = importlib.import_module("node.client")
-    exported = [(each, getattr(client, each)) for each in client.__all__]
+    exported = [(each, getattr(mnemesh, each)) for each in mnemesh.__all__]
     for each in names:
         path, value = f"python {name}.{each}", getattr(module, each)
         yield path

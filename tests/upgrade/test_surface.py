@@ -1,4 +1,4 @@
-"""Python names, commands and settings of each release are still there.
+"""Python names, commands and settings of the last release are still there.
 
 Routes, MCP tools and metrics need a running node; `test_workspaces.py` compares them.
 """
@@ -17,16 +17,11 @@ from tests.upgrade.exceptions import EXCEPTIONS, assert_deliberate
 from tests.upgrade.replay import COMMITS, FIRST, SECOND, THIRD
 
 
-@pytest.fixture(scope="module")
-def present() -> set[str]:
-    return surface.installed()
-
-
-@pytest.mark.parametrize("commit", COMMITS)
-def test_names_arguments_commands_and_flags_are_still_there(commit: str, present: set[str]) -> None:
-    recorded = {fact for fact in recorded_surface(commit) if not surface.is_served(fact)}
+def test_names_arguments_commands_and_flags_are_still_there() -> None:
+    recorded = {fact for fact in recorded_surface() if not surface.is_served(fact)}
+    present = surface.installed()
     broken = surface.removed(recorded, present) + surface.newly_required(recorded, present)
-    assert_deliberate(commit, broken)
+    assert_deliberate(COMMITS[-1], broken)
 
 
 def test_a_removal_and_a_new_required_argument_are_noticed() -> None:

@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 import yaml
 
-from node import client
 from ops.mesh import evidence
 from ops.mesh.nodes import Node
 from storage.identity.keyring import KeyStore, agent_id_of, public_bytes
@@ -106,9 +105,9 @@ def test_answers_keep_their_fields(upgraded: Upgraded) -> None:
     assert_deliberate(upgraded.commit, upgraded.changed["fields"])
 
 
+@pytest.mark.parametrize("upgraded", COMMITS[-1:], indirect=True)
 def test_routes_tools_and_metrics_are_still_there(upgraded: Upgraded) -> None:
-    recorded = recorded_surface(upgraded.commit)
-    recorded = {fact for fact in recorded if surface.is_served(fact)}
+    recorded = {fact for fact in recorded_surface() if surface.is_served(fact)}
     present = upgraded.http.surface()
     broken = surface.removed(recorded, present) + surface.newly_required(recorded, present)
     assert_deliberate(upgraded.commit, broken)
@@ -163,30 +162,6 @@ def test_deletions_holds_and_fences_stay_in_force(upgraded: Upgraded) -> None:
     assert again["id"] == ids["japanese"]
     fences = "SELECT count(*) FROM fences WHERE erasure_id IN ('{erasure}', '{project erasure}')"
     assert evidence.query(upgraded.node, fences.format_map(ids))[0][0] == 2
-
-
-@pytest.mark.parametrize("upgraded", [FIRST], indirect=True)
-def test_a_program_with_the_names_of_the_first_release_runs(upgraded: Upgraded) -> None:
-    workspace = upgraded.node.workspace
-    with client.BlockingClient(place=workspace, agent="ann", patience_s=60) as old:
-        (stored,) = old.remember_batch([client.Draft("The pump is oiled", "team", "fact", ("a",))])
-        found = old.recall("pump", filters=client.Filters(tags=("a",))).hits
-        assert [hit.id for hit in found] == [stored.id]
-        assert isinstance(old.get(stored.id), client.Memory)
-        assert isinstance(old.history(stored.id)[0], client.Event)
-        with pytest.raises(client.InvalidInput):
-            old.get("no id")
-        with pytest.raises(client.MnemeshError):
-            old.get(upgraded.ids["forgotten"])
-    with (
-        client.BlockingClient(place=f"unix:{workspace}/none", patience_s=0.01) as away,
-        pytest.raises(client.Unavailable),
-    ):
-        away.ping()
-    with pytest.raises(client.InvalidInput, match="cannot be combined"):
-        client.BlockingClient(workspace, place=workspace)
-    listed = ask(upgraded.node, "list", "--agent", "ann", "--about", "ann", "--json")
-    assert {each["agent_id"] for each in listed["memories"]} == {"ann"}
 
 
 def test_an_export_is_imported(upgraded: Upgraded) -> None:

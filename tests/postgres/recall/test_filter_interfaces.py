@@ -40,7 +40,7 @@ CALLERS_PLACE = {"repository", "unassigned"}
 
 def flag(name: str) -> str:
     """`--agent` names the agent that a command acts for, so that filter has another flag."""
-    return "--about" if name == "agent" else f"--{name.replace('_', '-')}"
+    return "--by" if name == "agent" else f"--{name.replace('_', '-')}"
 
 
 def options(names: list[str]) -> list[str]:

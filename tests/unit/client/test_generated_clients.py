@@ -38,7 +38,7 @@ from datetime import datetime
 from typing import assert_type
 
 import mnemesh
-from node.client import BlockingClient
+from mnemesh import BlockingClient
 
 with mnemesh.open("./memory") as memory:
     client: BlockingClient = memory

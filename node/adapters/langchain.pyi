@@ -1,1 +1,0 @@
-from mnemesh.adapters.langchain import *  # noqa: F403

@@ -1,1 +1,0 @@
-from mnemesh.adapters.langgraph import *  # noqa: F403

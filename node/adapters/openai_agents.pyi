@@ -1,1 +1,0 @@
-from mnemesh.adapters.openai_agents import *  # noqa: F403

@@ -1,5 +1,0 @@
-"""Keeps the earlier import path of `count_tokens` working."""
-
-from node.contexts.tokens import count_tokens
-
-__all__ = ["count_tokens"]

@@ -12,8 +12,6 @@ import click
 from node.cli.calls import value_of
 from node.cli.command_group import NumberRange, combined
 from node.cli.command_help import FilterOption
-from node.cli.node_api import Api, Node, unless_refused
-from node.cli.terminal import safe
 from node.cli.times import utc_time
 
 
@@ -160,48 +158,9 @@ def given_filters(options: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def query_filters(node: Node, agent: str | None, options: Mapping[str, Any]) -> dict[str, Any]:
-    """`given_filters` as the parameters of a query string."""
-    parameters = {}
-    for name, value in given_filters(options).items():
-        if isinstance(value, list):
-            parameters[name] = _list_parameter(node, agent, name, value)
-        elif isinstance(value, dict):
-            parameters[name] = json.dumps(value)
-        else:
-            parameters[name] = value
-    return parameters
-
-
-def exact_query_filters(options: Mapping[str, Any]) -> dict[str, Any]:
-    """`query_filters` for a command that never splits a value at its commas."""
+def query_filters(options: Mapping[str, Any]) -> dict[str, Any]:
+    """`given_filters` as the parameters of a query string, with lists and objects as JSON."""
     return {
         name: json.dumps(value) if isinstance(value, list | dict) else value
         for name, value in given_filters(options).items()
     }
-
-
-def _list_parameter(node: Node, agent: str | None, name: str, values: list[str]) -> str:
-    """The values of a repeatable option, each taken whole, as in `--who "Smith, Ann"`.
-
-    Scripts for earlier releases rely on `list --type fact,task`. So commas still separate the
-    values, with a warning, if no memory has them as given.
-    """
-    with_commas = [value for value in values if "," in value]
-    if not with_commas:
-        return ",".join(values)
-    if any(_is_in_use(node, agent, name, value) for value in with_commas):
-        return json.dumps(values)
-    click.echo(
-        f"warning: no memory has --{name} '{safe(with_commas[0])}', so it is read as several "
-        "values. Repeat the option instead: recall, delete and forget do not split at commas.",
-        err=True,
-    )
-    return ",".join(values)
-
-
-def _is_in_use(node: Node, agent: str | None, name: str, value: str) -> bool:
-    """Whether a memory that the agent can read matches this one value of a filter."""
-    condition: dict[str, Any] = {name: json.dumps([value])}
-    page = unless_refused(lambda: node.call(Api.list, agent_id=agent, limit=1, **condition))
-    return page is not None and bool(page["memories"])

@@ -41,7 +41,7 @@ def memory_map(
       mnemesh map harbour --tag travel
     """
     dimensions = 3 if is_solid else 2
-    conditions = query_filters(node, agent, filters)
+    conditions = query_filters(filters)
     with Console(stderr=True).status("computing the map"):
         answer = _wait_for_map(
             node, dimensions=dimensions, agent_id=agent, q=text or None, **conditions

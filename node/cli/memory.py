@@ -220,7 +220,7 @@ def list_memories(
         limit=limit,
         cursor=cursor,
         offset=offset,
-        **query_filters(node, agent or by, filters),
+        **query_filters(filters),
     )
     if as_json:
         print_json(page)

@@ -12,7 +12,7 @@ import click
 
 from node.cli.command_group import Failure, agent_option, json_option, node_options
 from node.cli.command_help import Command
-from node.cli.filter_options import exact_query_filters, watch_filter_options
+from node.cli.filter_options import query_filters, watch_filter_options
 from node.cli.node_api import Node, http_request, is_away, open_node
 from node.cli.terminal import json_text, one_line, safe, writer
 
@@ -82,7 +82,7 @@ def watch(
       mnemesh watch --agent bob --about "suppliers and prices" --tag urgent
     """
     authors = (by,) if by else ()
-    wish = exact_query_filters(
+    wish = query_filters(
         {**filters, "agent": authors, "about": about, "everything": everything or None}
     )
     wish |= {"removals": True} if removals else {}

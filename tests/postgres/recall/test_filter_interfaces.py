@@ -143,12 +143,12 @@ async def test_a_value_with_a_comma_selects_the_same_in_every_command(
     assert [each["id"] for each in (await done(served, "list"))["memories"]] == [other["id"]]
 
 
-async def test_a_list_still_splits_a_value_that_no_memory_has(served: Edge) -> None:
+async def test_a_list_does_not_split_a_value_that_no_memory_has(served: Edge) -> None:
     for kind in ("fact", "task", "decision"):
         await done(served, "remember", f"A {kind} about soup", "--type", kind)
-    result = await run(served, "list", "--type", "fact,task", "--json")
-    assert {each["type"] for each in json.loads(result.stdout)["memories"]} == {"fact", "task"}
-    assert "Repeat the option" in result.stderr
+    assert (await done(served, "list", "--type", "fact,task"))["memories"] == []
+    listed = await done(served, "list", "--type", "fact", "--type", "task")
+    assert {each["type"] for each in listed["memories"]} == {"fact", "task"}
 
 
 async def test_a_name_may_start_like_a_json_array(served: Edge) -> None:

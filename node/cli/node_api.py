@@ -25,7 +25,7 @@ import httpx
 from mnemesh.assistants.http import loopback_url
 from mnemesh.generated.blocking_operations import BlockingApi
 from mnemesh.generated.routes import ROUTES
-from mnemesh.versions import UNNUMBERED, is_older, restart_notice
+from mnemesh.versions import is_older, restart_notice
 from node.cli.command_group import (
     ERASURE_UNREACHABLE,
     ERROR,
@@ -262,7 +262,7 @@ class Node:
             return ""
         if not isinstance(health, dict) or "uptimeSeconds" not in health:
             return ""
-        running = str(health.get("version", UNNUMBERED))
+        running = str(health.get("version", "unknown"))
         if not is_older(running, VERSION):
             return ""
         return (

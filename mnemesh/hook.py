@@ -30,7 +30,7 @@ from mnemesh.assistants.repository import off_marker, repository
 from mnemesh.assistants.speakers import SCRIPT, cleaned, prompt_steps, summary_of
 from mnemesh.assistants.steps import ASSISTANT, PROMPT
 from mnemesh.disk import sync
-from mnemesh.versions import restart_notice
+from mnemesh.versions import restart_notice, upgrade_notice
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -65,8 +65,6 @@ INCOMPLETE = (
     "mnemesh: this node may lack some of the team's notes. Your prompts stay here, unless you "
     "install the hooks with `--reach mesh`."
 )
-NEWER_FIELDS = ("repository", "exclude", "captured_at", "by_time")
-"""Fields of requests that earlier nodes refuse."""
 
 
 def main(arguments: list[str]) -> None:
@@ -267,7 +265,7 @@ def inject(
             if url is None:
                 answer = ask_workspace(options["path"], body, deadline)
             else:
-                answer = request_any_release(url, "/api/context", body, deadline)
+                answer = ask_remote(url, "/api/context", body, deadline)
         except OSError as error:
             answer = {"error": f"the node did not answer ({error.strerror or error})"}
         if "error" in answer:
@@ -283,22 +281,12 @@ def inject(
         progress.needs_opening = False
     daemon = os.path.join(options["path"], ".daemon")
     if (notice := restart_notice(daemon)) and is_locked(os.path.join(daemon, "lock")):
-        problem = f"mnemesh: {notice}"  # with every prompt, since an older node mixes repositories
+        problem = f"mnemesh: {notice}"  # with every prompt, until the node is restarted
     output: dict[str, Any] = {"systemMessage": problem} if problem else {}
     if texts:
         context = {"hookEventName": name, "additionalContext": "\n".join(texts)}
         output["hookSpecificOutput"] = context
     return output
-
-
-def request_any_release(
-    url: str, path: str, body: dict[str, Any], deadline: float, *login: str | None
-) -> dict[str, Any]:
-    """As `request`, but repeated without NEWER_FIELDS for a node that does not know them."""
-    answer = request(url, path, body, deadline, *login)
-    if str(answer.get("error")).removeprefix("unknown field: ") in NEWER_FIELDS:
-        return request(url, path, body | dict.fromkeys(NEWER_FIELDS), deadline, *login)
-    return answer
 
 
 def ask_workspace(workspace: str, body: dict[str, Any], deadline: float) -> dict[str, Any]:
@@ -319,7 +307,23 @@ def ask_workspace(workspace: str, body: dict[str, Any], deadline: float) -> dict
         url = loopback_url(daemon) or url
         token = read("credential")
     certificate = read("http.crt") if url.startswith("https:") else None
-    return request_any_release(url, "/api/context", body, deadline, token, certificate)
+    return request(url, "/api/context", body, deadline, token, certificate)
+
+
+def ask_remote(url: str, path: str, body: dict[str, Any], deadline: float) -> dict[str, Any]:
+    """The answer of a node on another machine. Raises OSError.
+
+    If a node of another version refuses the request, the error says what to upgrade. It then has no
+    code, so that a spooled event waits for the upgrade instead of counting as rejected.
+    """
+    answer = request(url, path, body, deadline)
+    if "error" not in answer:
+        return answer
+    health = request(url, "/health", None, deadline)
+    if "error" in health:
+        return {"error": health["error"]}
+    notice = upgrade_notice(health.get("version"))
+    return answer if notice is None else {"error": notice}
 
 
 def first_ready(urls: list[str]) -> str:
@@ -374,8 +378,9 @@ def forward(state: str, url: str) -> str:
             if event["session"] in waiting:
                 continue
             answer = store(url, event, int(name[:20]) // 1_000_000, deadline)
-            is_futile = (event["kind"], answer.get("code")) in FUTILE
-            if "error" in answer and not (is_futile or answer.get("code") in REJECTED):
+            code = answer.get("code")
+            is_rejected = code in REJECTED or (event["kind"], code) in FUTILE
+            if "error" in answer and not is_rejected:
                 waiting[event["session"]] = f"turns wait in {folder}: {answer['error']}"
             else:
                 os.unlink(os.path.join(folder, name))
@@ -389,12 +394,12 @@ def store(url: str, event: dict[str, Any], at_ms: int, deadline: float) -> dict[
     at = time_text(at_ms)
     if kind == "retract":
         body["filters"] = {"sequence": body.pop("session"), "since": time_text(event["since_ms"])}
-        return request(url, "/api/memory/forget", body, deadline)
+        return ask_remote(url, "/api/memory/forget", body, deadline)
     if kind == "end":
-        return request_any_release(url, "/api/sessions/end", body | {"captured_at": at}, deadline)
+        return ask_remote(url, "/api/sessions/end", body | {"captured_at": at}, deadline)
     body["harness"] = event["harness"]
     if kind not in ("user", SCRIPT, ASSISTANT):
-        return request_any_release(url, "/api/sessions/start", body | {"captured_at": at}, deadline)
+        return ask_remote(url, "/api/sessions/start", body | {"captured_at": at}, deadline)
     if event.get("repository"):
         body["metadata"] = {"repository": event["repository"]}
     body["scrub"] = False  # it was scrubbed whole, before it went to the spool
@@ -404,7 +409,7 @@ def store(url: str, event: dict[str, Any], at_ms: int, deadline: float) -> dict[
     body["messages"] = [
         {"role": kind, "content": piece, "created_at": said_at} for piece in pieces(event["text"])
     ]
-    return request_any_release(url, "/api/sessions/append", body | {"by_time": True}, deadline)
+    return ask_remote(url, "/api/sessions/append", body | {"by_time": True}, deadline)
 
 
 def time_text(at_ms: int) -> str:

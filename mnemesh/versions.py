@@ -13,8 +13,7 @@ import os
 VERSION = "0.10.0"
 """The version in `pyproject.toml`; reading the package's metadata would take too long."""
 VERSION_FILE = "version"
-"""The file in `.daemon` with the version of the running node. Nodes before 0.4 have none."""
-UNNUMBERED = "0.3 or earlier"
+"""The file in `.daemon` with the version of the running node."""
 
 
 def restart_notice(daemon: str, installed: str = VERSION) -> str | None:
@@ -25,16 +24,11 @@ def restart_notice(daemon: str, installed: str = VERSION) -> str | None:
         with open(os.path.join(daemon, VERSION_FILE), encoding="ascii", errors="replace") as file:
             running = file.read(64).strip()
     except FileNotFoundError:
-        running = UNNUMBERED
+        running = "unknown"
     except OSError:  # another user's node
         return None
-    if running == installed:
-        return None
-    if is_older(installed, running):
-        return (
-            f"the node runs mnemesh {running}, which is newer than this program ({installed}): "
-            "upgrade this installation"
-        )
+    if running == installed or is_older(installed, running):
+        return upgrade_notice(running, installed)
     import shlex
 
     path = shlex.quote(os.path.dirname(daemon))
@@ -42,6 +36,21 @@ def restart_notice(daemon: str, installed: str = VERSION) -> str | None:
         f"the node runs an older version of mnemesh ({running}) than the installed one "
         f"({installed}) and must be restarted: run `mnemesh down --path {path}` and `mnemesh up "
         f"--detach --path {path}`, or restart its service"
+    )
+
+
+def upgrade_notice(running: str | None, installed: str = VERSION) -> str | None:
+    """What to upgrade if a node reports another version than that of this program, or none."""
+    if running == installed:
+        return None
+    if running and is_older(installed, running):
+        return (
+            f"the node runs mnemesh {running}, which is newer than this program ({installed}): "
+            "upgrade this installation"
+        )
+    return (
+        f"the node runs an older version of mnemesh ({running or 'unknown'}) than this program "
+        f"({installed}): upgrade and restart the node"
     )
 
 

@@ -125,21 +125,17 @@ class MnemeshMemoryService(BaseMemoryService):
         turns = [_turn(event) for event in _without_rewound(events) if not event.partial]
         batches = [*_batches([each for each in turns if each["content"].strip()])]
         append = partial(
-            client.api.append_turns, session=key, visibility=self._visibility, metadata=metadata
+            client.api.append_turns,
+            session=key,
+            visibility=self._visibility,
+            metadata=metadata,
+            by_time=None if as_history else True,
         )
-
-        async def store(batch: list[Any]) -> None:
-            try:
-                await append(messages=batch, by_time=None if as_history else True)
-            except Refused as error:
-                if not str(error).startswith("unknown field"):
-                    raise
-                await append(messages=batch)  # a node of 0.7 or earlier knows only histories
 
         async def store_all() -> None:
             for batch in batches:
                 try:
-                    await store(batch)
+                    await append(messages=batch)
                 except Refused as error:
                     # A batch from before an erasure is refused, but new turns may follow it.
                     if error.code != "scope_erased" or batch is batches[-1]:

@@ -47,8 +47,6 @@ PARTS_ROOT: Final = "openai-session-parts"
 """The node knows both roots, so that `retention.conversation_ttl` applies to their items."""
 LONGEST: Final = 128
 """Session ids with more characters are replaced by their digest in the namespace."""
-CLEARED: Final = 500
-"""Items that are deleted per batch."""
 FORGOTTEN: Final = 200
 """Turns that are looked up and forgotten per call."""
 PART_CHARACTERS: Final = 128 << 10
@@ -182,18 +180,9 @@ class MnemeshSession:
             if self._recall or any("turns" in head.value for head in heads):
                 with _unless_gone():
                     await client.api.forget_session(session_key(self.session_id))
+            # By namespace, so that not even the recovery of a retention rule refills the session.
             for namespace in (self._namespace, self._parts):
-                await self._clear(client, namespace)
-
-    async def _clear(self, client: Client, namespace: Sequence[str]) -> None:
-        """Delete a namespace, so that not even the recovery of a retention rule refills it."""
-        try:
-            await client.api.delete_items([], namespace=[*namespace])
-        except Refused as error:
-            if error.code != "invalid":  # a node of 0.7 or earlier deletes only by key
-                raise
-            while found := await client.search_items(namespace, limit=CLEARED, refresh_ttl=False):
-                await client.delete_items([(item.namespace, item.key) for item in found])
+                await client.api.delete_items([], namespace=[*namespace])
 
     async def _put_parts(self, client: Client, write: str, entries: Sequence[Any]) -> list[int]:
         """Store the texts of entries; returns the number of parts of each."""

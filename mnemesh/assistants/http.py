@@ -21,7 +21,7 @@ def loopback_url(daemon: str) -> str | None:
     try:
         with open(os.path.join(daemon, "http.bound"), encoding="ascii") as file:
             url = file.read().strip()
-    except FileNotFoundError:  # the node is of an earlier release, or has just stopped
+    except FileNotFoundError:  # the node has just stopped
         return None
     return url if url.partition("://")[2].startswith(("127.", "[::1]")) else None
 

@@ -240,7 +240,7 @@ def reload(node: Node, dry_run: bool, as_json: bool) -> None:
 
 def _print_reload(answer: Answer, *, dry_run: bool) -> None:
     click.echo(safe(answer["status"]))
-    values = {  # a node of an earlier release sends none
+    values = {
         one["key"]: f" from {one['old']} to {one['new']}" for one in answer.get("settings", ())
     }
     for kind in ("changed", "restart", "warnings", "problems"):

@@ -103,7 +103,7 @@ def use_model(
     if state["switch"]:
         wanted = state["switch"]["model"]
         members = node.call(Api.members)["members"]
-        warn_of_members(sum(each.get("model") not in (wanted, wanted[:64]) for each in members))
+        warn_of_members(sum(each["model"] not in (wanted, wanted[:64]) for each in members))
     if wait and state["switch"]:
         state = _follow(partial(await_ready, path, url, token, RESTART_S), state["switch"])
     if as_json:

@@ -44,7 +44,7 @@ def status(answer: Answer) -> None:
             *answer["jobs"].items(),
         ]
     )
-    if model := answer.get("language_model"):
+    if model := answer["language_model"]:
         _print_model(model)
     for one in answer["dead"]:
         click.echo(f"failed: memory {one['id']}, {one['error']}", err=True)
@@ -126,14 +126,15 @@ def retry(answer: Answer) -> None:
 
 def _print_model(model: dict[str, Any]) -> None:
     spent = f"{model['tokensToday']} of {model['dailyTokens']} tokens used today"
-    pairs = [("language model", f"{model['model']}: {model['waiting']} waiting, {spent}")]
-    if "factsDropped" in model:  # a node of an earlier release does not count them
-        kept = f"{model['factsAccepted']} accepted, {model['factsQuoted']} kept as quotations"
-        pairs.append(("its facts", f"{kept}, {model['factsDropped']} dropped"))
-    if model.get("proposals"):
+    kept = f"{model['factsAccepted']} accepted, {model['factsQuoted']} kept as quotations"
+    pairs = [
+        ("language model", f"{model['model']}: {model['waiting']} waiting, {spent}"),
+        ("its facts", f"{kept}, {model['factsDropped']} dropped"),
+    ]
+    if model["proposals"]:
         pairs.append(("its proposals", f"{model['proposals']} wait for review"))
     print_pairs(pairs)
-    for each in model.get("toReview", ()):
+    for each in model["toReview"]:
         click.echo(f"{each['count']:>6}  {_review_command(each)}")
 
 

@@ -150,12 +150,12 @@ def recall(
             hit["content"].append(f"\nfrom {safe(hit['source_id'])}", "dim")
         if rivals := hit.get("conflicts_with"):
             hit["content"].append(f"\nconflicts with {safe(', '.join(rivals))}", "yellow")
-        if dates := [x for x in hit.get("tags", ()) if x.startswith(("from:", "until:"))]:
+        if dates := [tag for tag in hit["tags"] if tag.startswith(("from:", "until:"))]:
             hit["content"].append(f"\n{safe(', '.join(dates))}", "dim")
         for each in hit.get("outdated", ()):
             ended = f"{each['fact']} outdated since {each['since']}".lstrip()
             hit["content"].append(f"\n{safe(ended)}", "yellow")
-    for rule in answer.get("constraints", ()):
+    for rule in answer["constraints"]:
         click.echo(f"rule for {safe(rule['entity'])}: {safe(rule['content'])}")
     if not hits and answer["meta"]["weak"]:
         click.echo("no good results: all matches are weak (below search.min_score)")
@@ -186,7 +186,7 @@ def _print_mesh(node: Node, mesh: dict[str, Any], *, is_empty: bool) -> None:
     click.echo(
         f"asked {mesh['asked']} of {mesh['members']} other nodes, {mesh['answered']} answered"
     )
-    if unreachable := mesh.get("unreachable"):
+    if unreachable := mesh["unreachable"]:
         click.echo(
             f"{unreachable} of {mesh['members']} could not be reached; see `mnemesh members`"
         )
@@ -219,9 +219,7 @@ def _print_mesh(node: Node, mesh: dict[str, Any], *, is_empty: bool) -> None:
 
 def _neighbour_label(hit: dict[str, Any], neighbour: dict[str, Any]) -> str:
     """The side of a neighbour, with its author if that is not the hit's."""
-    side = neighbour.get("side")
-    if side is None:  # from a node of an earlier release
-        side = "before" if neighbour["position"] < hit["position"] else "after"
+    side = neighbour["side"]
     if neighbour["agent_id"] == hit["agent_id"]:
         return str(side)
     return f"{side}, {safe(neighbour['agent'] or neighbour['agent_id'])}"
@@ -251,8 +249,7 @@ def _explained(hit: dict[str, Any]) -> tuple[object, ...]:
         for name, each in sorted(hit["explain"].items(), key=lambda pair: -pair[1]["part"])
         if round(each["part"], 3)
     )
-    if "relevance" in hit:
-        shares += f"; relevance {hit['relevance']:.3f}"
+    shares += f"; relevance {hit['relevance']:.3f}"
     text = Text(f"{safe(hit['id'])}\n") + hit["content"] + Text(f"\n{safe(shares)}", "dim")
     return (score, *parts, *rest[:-1], text)
 

@@ -20,11 +20,6 @@ from node.cli.user_options import GENERAL_HELP, general_option
 from node.sessions.outcome_text import outcome_text
 
 
-def _turn_count(info: Answer) -> int:
-    """A node of an earlier release has only the position, which counts removed turns too."""
-    return int(info["turn_count"] if "turn_count" in info else info["next_position"])
-
-
 def _echo_lines(text: str, indent: str = "") -> None:
     for line in text.splitlines():
         click.echo(indent + safe(line.expandtabs()))
@@ -240,7 +235,7 @@ def list_sessions(
         (
             each["session"],
             age(each["active_at"]),
-            _turn_count(each),
+            each["turn_count"],
             one_line(each["summary"] or "")[:100] if each["ended_at"] else "(open)",
         )
         for each in answer["sessions"]
@@ -248,8 +243,6 @@ def list_sessions(
     table(("session", "active", "turns", "summary"), rows)
     if "next_cursor" in answer:
         click.echo(f"more with --cursor {answer['next_cursor']}", err=True)
-    elif answer["has_more"]:  # from a node of an earlier release
-        click.echo(f"more with --offset {offset + limit}", err=True)
 
 
 @session.command()
@@ -305,7 +298,7 @@ def forget(answer: Answer) -> None:
 
 def _describe(found: dict[str, Any]) -> None:
     pairs = [("session", found["session"]), ("started", found["started_at"])]
-    pairs += [("ended", found["ended_at"] or "no"), ("turns", _turn_count(found))]
+    pairs += [("ended", found["ended_at"] or "no"), ("turns", found["turn_count"])]
     print_pairs(pairs)
     if found["summary"]:
         click.echo(f"summary ({safe(found['summary_kind'])}):")

@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 import click
 
-from mnemesh.versions import UNNUMBERED
+from mnemesh.versions import upgrade_notice
 from node.cli.calls import Answer, calls
 from node.cli.command_group import (
     CommandGroup,
@@ -33,6 +33,7 @@ from node.process.workspace import Workspace
 
 PROBLEMS: Final = 3  # exit code
 WAIT_S: Final = 60
+OTHER_VERSION: Final = "other_version"
 MAX_MEMBERS: Final = 20  # listed by `status`
 
 
@@ -72,27 +73,39 @@ def status(
     problems = answer["problems"]
     if as_json:
         print_json(answer)
+    elif _is_of_other_version(answer):
+        _print_problems(problems, {})  # the state has other fields in another version
     else:
-        has_peers = answer["mesh"]["members"] and answer.get("role") != "standby"
-        is_halted = not answer["ready"] and any(one["code"] == "went_back" for one in problems)
-        members = node.call(Api.members)["members"] if has_peers and not is_halted else []
-        names = {one["node_id"]: one.get("name") for one in members}
-        _print_problems(problems, names)
-        for one in answer.get("warnings", ()):
-            click.echo(safe(f"warning: {_subject(one, names)}{one['text']}"))
-            click.echo(safe(f"  fix: {one['todo']}\n"))
-        _print_state(answer, members)
+        _print_status(node, answer)
     if problems:
         click.get_current_context().exit(PROBLEMS)
 
 
 def _status_of(node: Node) -> dict[str, Any]:
-    """The node's status, with one more problem if it was not restarted after an upgrade."""
+    """The node's status, with one more problem if it runs another version than this command."""
     answer: dict[str, Any] = node.call(Api.status)
-    if node.restart_notice is not None:
-        text, _, todo = node.restart_notice.partition(": ")
-        answer["problems"].insert(0, _own_problem("other_version", text, todo))
+    if notice := node.restart_notice or upgrade_notice(answer.get("version")):
+        text, _, todo = notice.partition(": ")
+        answer["problems"].insert(0, _own_problem(OTHER_VERSION, text, todo))
     return answer
+
+
+def _is_of_other_version(answer: dict[str, Any]) -> bool:
+    return any(each["code"] == OTHER_VERSION for each in answer["problems"])
+
+
+def _print_status(node: Node, answer: dict[str, Any]) -> None:
+    """Print the problems, the warnings and the state of a node."""
+    problems = answer["problems"]
+    has_peers = answer["mesh"]["members"] and answer["role"] != "standby"
+    is_halted = not answer["ready"] and any(one["code"] == "went_back" for one in problems)
+    members = node.call(Api.members)["members"] if has_peers and not is_halted else []
+    names = {one["node_id"]: one["name"] for one in members}
+    _print_problems(problems, names)
+    for one in answer["warnings"]:
+        click.echo(safe(f"warning: {_subject(one, names)}{one['text']}"))
+        click.echo(safe(f"  fix: {one['todo']}\n"))
+    _print_state(answer, members)
 
 
 def _print_problems(problems: list[dict[str, Any]], names: dict[str, str | None]) -> None:
@@ -135,42 +148,19 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
     memories = f"{answer['resident']:,} resident in RAM (limit {answer['ceiling']:,})"
     if answer["cold"]:
         memories += "; older ones are only in the database"
-    loaded = {"snapshot": "from the snapshot", None: "not yet"}.get(
-        hot["started_from"], "from the database"
-    )
-    if hot["snapshot_refused"]:
-        loaded += f"; snapshot rejected: {hot['snapshot_refused']}"
-    if hot["degraded"]:
-        loaded += f"; incomplete: {hot['degraded']}"
-    served = hot.get("index", "unknown")  # an older node does not say
-    if hot.get("index_reason"):
-        served += f", because {hot['index_reason']}"
-    if hot.get("measured_recall") is not None:
-        served += f"; the {hot['index']} finds {hot['measured_recall']:.0%} of the ten nearest"
-        served += " to hard queries"
-    if hot.get("graph_searches"):
-        served += f"; searches through the graph: {hot['graph_searches']:,}"
     snapshot = "none since startup"
     if hot["snapshot_at"]:
         snapshot = f"{_time(hot['snapshot_at'])}, {size(hot['snapshot_bytes'] or 0)}"
     peers = "none"
     if mesh["members"]:
         peers = f"{mesh['alive']} of {mesh['members']} alive, {mesh['linked']} connected"
-    interests = "none published"
-    if mesh["tau_ppm"] is not None:
-        threshold = mesh["tau_ppm"] / 1e6
-        interests = f"{mesh['profile_entries']} published, similarity threshold {threshold:.2f}"
-    if mesh.get("keeps_all"):
-        interests = f"every shared memory of {', '.join(mesh['keeps_all'])}" + (
-            f"; elsewhere {interests}" if len(mesh["keeps_all"]) < len(answer["projects"]) else ""
-        )
-    only_here = mesh.get("only_here")
+    only_here = mesh["only_here"]
     print_pairs(
         [
             ("Node", answer["node_id"]),
-            ("Name", answer.get("name")),
-            ("Version", answer.get("version", UNNUMBERED)),
-            ("Role", answer.get("role", "active")),
+            ("Name", answer["name"]),
+            ("Version", answer["version"]),
+            ("Role", answer["role"]),
             ("Ready", answer["ready"]),
             ("Started", _time(answer["startedAt"])),
             ("Embedding model", answer["model"]),
@@ -178,8 +168,8 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
             ("Agents", answer["agents"] or "none"),
             ("Projects", answer["projects"] or "none"),
             ("Memories", memories),
-            ("Index loaded", loaded),
-            ("Vector search", served),
+            ("Index loaded", _loaded_text(hot)),
+            ("Vector search", _search_text(hot)),
             ("Last snapshot", snapshot),
             ("Disk", f"{size(disk['free_bytes'])} free of {size(disk['total_bytes'])}"),
             *_erased_bytes(answer.get("erased_bytes")),
@@ -187,15 +177,53 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
             ("Gossip address", mesh["listening"] or "none (outgoing connections only)"),
             ("Peers", peers),
             *(("", summary(one, members, answer["model"])) for one in members[:MAX_MEMBERS]),
-            *([("In step", mesh.get("in_step"))] if mesh["members"] else []),
+            *([("In step", mesh["in_step"])] if mesh["members"] else []),
             ("Quarantined", mesh["quarantined"]),
-            ("Interests", interests),
-            ("Waiting to be sent", f"{mesh.get('backlog', 0):,}"),
+            ("Interests", _interests_text(mesh, len(answer["projects"]))),
+            ("Waiting to be sent", f"{mesh['backlog']:,}"),
             ("Not on another node", None if only_here is None else f"{only_here:,}"),
             ("Unconfirmed copies", f"{mesh['unanswered_copies']:,}"),
             ("Relay cache", size(mesh["relay_cache_bytes"])),
         ]
     )
+
+
+def _loaded_text(hot: dict[str, Any]) -> str:
+    """Where the index in RAM was loaded from, and what went wrong with that."""
+    sources = {"snapshot": "from the snapshot", None: "not yet"}
+    text = sources.get(hot["started_from"], "from the database")
+    if hot["snapshot_refused"]:
+        text += f"; snapshot rejected: {hot['snapshot_refused']}"
+    if hot["degraded"]:
+        text += f"; incomplete: {hot['degraded']}"
+    return text
+
+
+def _search_text(hot: dict[str, Any]) -> str:
+    """Which index serves vector searches, why, and how well."""
+    text: str = hot["index"]
+    if hot["index_reason"]:
+        text += f", because {hot['index_reason']}"
+    if hot["measured_recall"] is not None:
+        text += f"; the {hot['index']} finds {hot['measured_recall']:.0%} of the ten nearest"
+        text += " to hard queries"
+    if hot["graph_searches"]:
+        text += f"; searches through the graph: {hot['graph_searches']:,}"
+    return text
+
+
+def _interests_text(mesh: dict[str, Any], project_count: int) -> str:
+    """Which of the other nodes' memories the node asks for."""
+    published = "none published"
+    if mesh["tau_ppm"] is not None:
+        threshold = mesh["tau_ppm"] / 1e6
+        published = f"{mesh['profile_entries']} published, similarity threshold {threshold:.2f}"
+    if not mesh["keeps_all"]:
+        return published
+    everything = f"every shared memory of {', '.join(mesh['keeps_all'])}"
+    if len(mesh["keeps_all"]) < project_count:
+        return f"{everything}; elsewhere {published}"
+    return everything
 
 
 def _switch_pairs(switch: dict[str, Any] | None) -> list[tuple[str, str]]:
@@ -266,7 +294,8 @@ def _reported_problems(path: str | None, workspace: Workspace) -> list[dict[str,
     except Failure as error:
         text = f"the node is not responding: {error.format_message()}"
         return [_own_problem("not_ready", text, f"see the newest file in {workspace.logs}")]
-    return [*answer["problems"], *answer.get("warnings", ())]
+    warnings = [] if _is_of_other_version(answer) else answer["warnings"]
+    return [*answer["problems"], *warnings]
 
 
 def _own_problem(code: str, text: str, todo: str) -> dict[str, Any]:

@@ -18,8 +18,7 @@ from storage.text.entity_names import LINK_TYPES
 HEADERS: Final = {"Accept": "application/json", "MCP-Protocol-Version": "2025-11-25"}
 """Headers of the requests from `mnemesh mcp` to the node, which need no prior handshake."""
 REPOSITORY_HEADER: Final = "Mnemesh-Repository"
-"""The caller's code repository, percent-encoded. Earlier releases ignore a header, but would refuse
-a query parameter."""
+"""The caller's code repository, percent-encoded."""
 NOW_HEADER: Final = "Mnemesh-Now"
 """The caller's time with its offset, which gives the zone of all dates."""
 INSTRUCTIONS: Final = (

@@ -228,7 +228,7 @@ def _projects(node: Node) -> frozenset[str]:
 
 
 def _model_tokens(node: Node) -> int | None:
-    """How much of a text the node's model reads; None if all of it, or if the node does not say."""
+    """How much of a text the node's model reads; None if all of it, or if the check is refused."""
     # The answer to any check has the limit, so this checks an import without lines.
     body = json.dumps({"lines": [], "user_id": user_fields().get("user_id")})
     answer = unless_refused(lambda: node.post_with_retry("/api/memory/import/check", body))

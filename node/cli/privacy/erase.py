@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
-import httpx
 
 from node.cli.command_group import (
     ERASURE_USAGE,
@@ -359,19 +358,12 @@ def request_erasure(
 ) -> dict[str, Any]:
     """Request an erasure with the options that are set, wait for it, and return its state."""
     given = {name: value for name, value in request.items() if value not in (None, False)}
-    answer: dict[str, Any] = read_json(checked(_begin(node, method, given)))
+    if method is Api.erase_user:
+        given["wait"] = False  # `_follow` waits instead of the node
+    answer: dict[str, Any] = erasure_call(node, method, **given)
     if request["dry_run"] or not answer.get("erasure_id"):
         return answer
     return answer | _follow(node, answer, wait, timeout, quiet=quiet)
-
-
-def _begin(node: Node, method: Method[...], given: dict[str, Any]) -> httpx.Response:
-    """Start an erasure. The node should not wait for its end, since `_follow` does that."""
-    if method is Api.erase_user:
-        response = node.send(method, **given, wait=False)
-        if response.is_success or "unknown field" not in response.text:  # 0.3 has no `wait`
-            return response
-    return node.send(method, **given)
 
 
 def _follow(

@@ -91,7 +91,7 @@ def erasure_call(node: Node, method: Method[P], /, *args: P.args, **fields: P.kw
 
 def state_of(answer: dict[str, Any]) -> str:
     """The state, with the reason if the erasure cannot continue now."""
-    reason = answer.get("waits_for")
+    reason = answer["waits_for"]
     state = STEPS.get(answer["state"], str(answer["state"]))
     return f"{state}; waiting: {reason}" if reason else state
 
@@ -130,7 +130,7 @@ def _review(node: Node, answer: dict[str, Any]) -> tuple[list[str], Summary | No
     except Malformed as error:
         raise Failure("the node's documents cannot be read") from error
     documents.check()
-    held = [f"memory {one['id']}: legal hold {one['hold']}" for one in answer.get("held") or ()]
+    held = [f"memory {one['id']}: legal hold {one['hold']}" for one in answer["held"] or ()]
     held += [
         f"{number} records on node {node_id}: legal hold"
         for node_id, number in documents.held_by_peers.items()
@@ -160,8 +160,8 @@ def print_erasure(
         if summary is None and "notice" in answer:
             click.echo(safe(answer["notice"]))
         if with_leftovers:
-            _print_leftovers(leftovers, is_dry_run=bool(answer.get("plan")))
-        if answer.get("certificate"):
+            _print_leftovers(leftovers, is_dry_run=bool(answer["plan"]))
+        if answer["certificate"]:
             click.echo(
                 f"evidence: mnemesh certificate {answer['erasure_id']} -o FILE.zip", err=True
             )
@@ -184,7 +184,7 @@ def _conditions(plan: dict[str, Any]) -> Iterator[str]:
 
 
 def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[str], str]) -> None:
-    plan = answer.get("plan")
+    plan = answer["plan"]
     if plan:
         held = f"; a legal hold keeps {plan['held']}" if plan["held"] else ""
         head = f"nothing was deleted; records that would be removed from the database{held}:"
@@ -193,24 +193,24 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
             click.echo(f"and {memory_count(number)} held by node {safe(named(node_id))}")
         print_lines(_conditions(plan))
         return
-    receipts = answer.get("receipts") or {}
-    signed = answer.get("certificate")
+    receipts = answer["receipts"] or {}
+    signed = answer["certificate"]
     tiers = stated_tiers(signed) if signed else {}
     print_pairs(
         [
             ("erasure", answer["erasure_id"]),
-            ("name", answer.get("name")),
+            ("name", answer["name"]),
             ("state", STEPS.get(answer["state"], answer["state"])),
-            *(_counts(tiers, answer.get("removed_now") or 0) if signed else ()),
+            *(_counts(tiers, answer["removed_now"] or 0) if signed else ()),
             ("confirmed by all", _confirmed(answer)),
             *([("complete", _YES_OR_NO[answer["complete"]])] if "complete" in answer else ()),
             ("receipts", f"{receipts.get('have', 0)} of {receipts.get('of', 0)}"),
             *(
                 (f"node {named(one['node_id'])}", one["status"])
-                for one in answer.get("recipients") or ()
+                for one in answer["recipients"] or ()
             ),
-            ("addenda", len(answer.get("addenda") or ())),
-            ("due by", answer.get("due_by")),
+            ("addenda", len(answer["addenda"] or ())),
+            ("due by", answer["due_by"]),
             *(("pending", named(each)) for each in pending),
         ]
     )

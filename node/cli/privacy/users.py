@@ -116,7 +116,7 @@ def report(found: Answer) -> None:
       mnemesh user report ann@example.org --agent support
     """
     print_lines(user_lines(found))
-    if others := found.get("other_agents"):
+    if others := found["other_agents"]:
         click.echo(safe(f"\nOther agents with data for this user: {', '.join(others)}"))
 
 

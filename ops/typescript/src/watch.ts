@@ -79,8 +79,7 @@ export class Watch<T extends Delivery | RemovalNotice = Delivery> implements Asy
     }
     this.#transport = transport;
     this.#after = after;
-    // An earlier node would refuse even `removals=false`.
-    const fields = present({ ...others, about: subjectsText(about), removals: removals || undefined });
+    const fields = present({ ...others, about: subjectsText(about), removals });
     request(WATCH_ROUTE, fields); // refuses a value that cannot be sent
     this.#fields = structuredClone(fields); // other filters would have other numbers
     this.#lifetime = follower(signal);
@@ -153,12 +152,8 @@ export class Watch<T extends Delivery | RemovalNotice = Delivery> implements Asy
     this.#lines = lines;
     // The first answer may take long, because the node searches the stored memories for a new subscription.
     const maxSilenceMs = this.#hasSubscribed ? MAX_SILENCE_MS : undefined;
-    const line = await lines.read(maxSilenceMs).catch((error) => {
-      throw isRefusalOfRemovals(error) ? outdatedNode() : error;
-    });
-    const { watching, after, missed, removals } = parseLine(line);
+    const { watching, after, missed } = parseLine(await lines.read(maxSilenceMs));
     if (watching !== true || !isSeq(after)) throw new ProtocolError("the server did not confirm the watch");
-    if (this.#fields.removals && removals !== true) throw outdatedNode();
     this.#after ??= after;
     this.#missedAhead = Math.max(this.#missedAhead, Number(missed ?? 0));
     this.#hasSubscribed = true;
@@ -274,13 +269,4 @@ function parseLine(line: string): Fields {
 function rateLimitPause({ body }: Refused): number {
   const untilEndMs = Number(body.retryAfter ?? 0) - Date.now();
   return Math.min(MAX_RATE_PAUSE_MS, Math.max(MIN_RATE_PAUSE_MS, untilEndMs));
-}
-
-function isRefusalOfRemovals(error: unknown): boolean {
-  return error instanceof Refused && error.status === 400 && /^unknown \w+: .*\bremovals\b/.test(error.message);
-}
-
-function outdatedNode(): Refused {
-  const error = "removals need a node of version 0.8 or later; upgrade the node";
-  return new Refused(400, { error, code: "node_outdated" });
 }

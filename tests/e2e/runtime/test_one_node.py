@@ -77,11 +77,12 @@ def test_commands_and_the_client_say_that_an_older_node_must_be_restarted(
     assert node.api.get("/health")["version"] == VERSION
     assert run("recall", "anything").stderr.count("must be restarted") == 0
     file = node.workspace / ".daemon" / "version"
-    kept = file.rename(file.with_name("kept"))  # nodes before 0.4 have none
+    kept = file.rename(file.with_name("kept"))
+    file.write_text("0.9.0\n")
     try:
         status = run("status")
         assert (status.exit_code, status.stderr) == (3, "")
-        assert "older version of mnemesh (0.3 or earlier)" in status.stdout
+        assert "older version of mnemesh (0.9.0)" in status.stdout
         assert run("recall", "anything").stderr.count("must be restarted") == 1
         with BlockingClient(node.workspace) as client:
             client.ping()

@@ -19,7 +19,7 @@ from ops.clients import typescript
 from storage.filters import NO_FILTERS, Filters, arguments
 from storage.rows.memory import memory_lists
 from tests.support.a2a_calls import task
-from tests.support.commands import done, run
+from tests.support.commands import done
 from tests.support.filter_examples import AS_JSON, EXAMPLES
 from tests.support.mcp_calls import tool
 from tests.support.port import Port, port

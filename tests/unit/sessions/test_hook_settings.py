@@ -1,4 +1,4 @@
-"""`mnemesh hooks install`, what `doctor` says about it, and the hook with an older node."""
+"""`mnemesh hooks install`, what `doctor` says about it, and a node of another version."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from mnemesh import hook
+from mnemesh.versions import VERSION
 from node.cli.assistant_settings import HookSettings, InstalledHook
 from node.cli.codex_approval import APPROVE, hash_of
 from node.cli.hook_checks import check_hooks
@@ -135,15 +136,43 @@ def test_a_hook_has_the_hash_that_codex_records() -> None:
     assert hash_of(InstalledHook("SessionStart", 0, 0, None, entry)) == of_codex_0_177
 
 
-def test_an_older_node_still_gives_contexts_and_is_reported(
+def refusing_node(version: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Answer the hook as a ready node of this version that finds every request invalid."""
+
+    def answer(url: str, path: str, *_: object) -> dict[str, Any]:
+        probes = {"/ready": {"ready": True}, "/health": {"version": version}}
+        return probes.get(path, {"error": "unknown field: general", "code": "invalid"})
+
+    monkeypatch.setattr(hook, "request", answer)
+    for name in ("READY_S", "FORWARD_S"):
+        monkeypatch.setattr(hook, name, 60.0)
+
+
+@pytest.mark.parametrize(
+    ("version", "advice"),
+    [("0.9.0", "upgrade and restart the node"), ("99.0.0", "upgrade this installation")],
+)
+def test_turns_that_a_node_of_another_version_refuses_wait_for_the_upgrade(
+    version: str, advice: str, home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    options = {"path": str(home), "harness": "codex", "url": "http://node.invalid"}
+    prompt = {"hook_event_name": "UserPromptSubmit", "session_id": "s", "prompt": "Why?"}
+    start = {"hook_event_name": "SessionStart", "session_id": "next"}
+    refusing_node(version, monkeypatch)
+    hook.handle(prompt, options)
+    assert hook.handle(start, options)["systemMessage"].endswith(advice)
+    spooled = [json.loads(file.read_bytes()) for file in sorted((home / hook.SPOOL).iterdir())]
+    assert [(each["kind"], each["text"]) for each in spooled] == [("user", "Why?"), ("start", "")]
+
+    refusing_node(VERSION, monkeypatch)  # now the refusal is final
+    hook.handle(start, options)
+    assert [*(home / hook.SPOOL).iterdir()] == []
+
+
+def test_a_node_that_was_not_restarted_is_reported_and_the_prompt_is_spooled(
     home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def as_0_3(url: str, path: str, body: dict[str, Any], *_: object) -> dict[str, Any]:
-        if body["repository"]:
-            return {"error": "unknown field: repository", "code": "invalid"}
-        return {"text": "a context", "parts": [{"id": "1"}], "degraded": []}
-
-    monkeypatch.setattr(hook, "request", as_0_3)
+    refusing_node("0.9.0", monkeypatch)
     workspace = Workspace(home / "ws")
     workspace.prepare()
     event = {"hook_event_name": "UserPromptSubmit", "session_id": "s", "prompt": "Why?"}
@@ -152,7 +181,8 @@ def test_an_older_node_still_gives_contexts_and_is_reported(
             file.write_text("1")
         answer = hook.handle(event, {"path": str(workspace.root), "harness": "codex"})
     assert "must be restarted" in answer["systemMessage"]
-    assert answer["hookSpecificOutput"]["additionalContext"] == "a context"
+    (spooled,) = workspace.spool.iterdir()
+    assert json.loads(spooled.read_bytes())["text"] == "Why?"
 
 
 def test_a_hook_whose_program_is_gone_does_not_block_the_prompt(tmp_path: Path) -> None:

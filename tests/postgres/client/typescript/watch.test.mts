@@ -306,13 +306,3 @@ test("removal notices are yielded on request, and resumed like deliveries", asyn
   const unasked = await serve(t, feed([], { tail: line({ seq: 1, removed: "id0" }) + delivery(2) }));
   assert.deepEqual(await numbers(new Mnemesh({ url: unasked.url }).watch(), 1), [2]);
 });
-
-test("a node that refuses or ignores `removals` is reported as outdated", async (t) => {
-  const ignoringLater = [ending(feed([], { first: { removals: true } })), feed([1])];
-  for (const steps of [[feed([1])], [refusal(400, "invalid", "unknown filter: removals")], ignoringLater]) {
-    const node = await serve(t, ...steps);
-    const watch = new Mnemesh({ url: node.url }).watch({ removals: true });
-    await assert.rejects(take(watch, 1), { name: "Refused", code: "node_outdated", message: /upgrade the node/ });
-    await Promise.all(node.calls.map((call) => call.closed));
-  }
-});

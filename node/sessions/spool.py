@@ -28,7 +28,7 @@ from node.memory.context import WriteContext
 from node.memory.forget import forget_matching
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import Turn
-from node.process.folder_watch import watch_folder
+from node.process.folder_watch import follow_folder
 from node.process.periodic import every
 from node.process.workspace import Workspace
 from node.sessions.store import Sessions, session_key
@@ -108,20 +108,15 @@ class Spool:
     async def run(self, health: Health) -> None:
         """Store new events, and try the waiting ones again from time to time, until cancelled."""
         repeat = partial(every, health=health, first_after=0.0)
+        follow = partial(follow_folder, self._folder, partial(self._store_new, health), REWATCH_S)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(partial(repeat, lambda: RETRY_S, self.store, name="hook events"))
-            nursery.start_soon(self._follow, health)
+            nursery.start_soon(partial(repeat, lambda: REWATCH_S, follow, name="spool"))
 
-    async def _follow(self, health: Health) -> None:
-        while True:
-            with watch_folder(self._folder) as wait:
-                until = trio.current_time() + REWATCH_S
-                while trio.current_time() < until:
-                    with health.attempt("spool"), suppress(OSError):  # `store` reports it
-                        async with self._storing:
-                            await self._store_until(float("inf"))
-                    with trio.move_on_at(until):
-                        await wait()
+    async def _store_new(self, health: Health) -> None:
+        with health.attempt("spool"), suppress(OSError):  # `store` reports it
+            async with self._storing:
+                await self._store_until(float("inf"))
 
     async def store(self) -> None:
         """Store all events. Raises Unavailable if some have to wait, after trying the others."""

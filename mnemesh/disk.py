@@ -1,4 +1,7 @@
-"""Makes writes survive a power cut; the hook shares this with the node, so it imports little."""
+"""Atomic and durable writes. The hook shares this with the node, so it imports little."""
+
+# Without pathlib, which takes several milliseconds to import.
+# ruff: noqa: PTH104, PTH108, PTH123
 
 import errno
 import fcntl
@@ -16,3 +19,25 @@ def sync(descriptor: int) -> None:
         else:
             return
     os.fsync(descriptor)
+
+
+def replace_file(
+    path: str, data: bytes, *, mode: int = 0o600, durable: bool = False, draft: str = ""
+) -> None:
+    """Create or replace a file; a reader sees the old content or the new one.
+
+    The data is first written to `draft`, by default a random name beside the file. With `durable`
+    it is on the disk before the file appears, which takes milliseconds. Raises OSError.
+    """
+    draft = draft or f"{path}.{os.urandom(4).hex()}"
+    descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    try:
+        with open(descriptor, "wb") as file:
+            file.write(data)
+            if durable:
+                file.flush()
+                sync(descriptor)
+        os.rename(draft, path)
+    except BaseException:
+        os.unlink(draft)
+        raise

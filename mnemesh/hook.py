@@ -29,7 +29,7 @@ from mnemesh.assistants.progress import Progress
 from mnemesh.assistants.repository import off_marker, repository
 from mnemesh.assistants.speakers import SCRIPT, cleaned, prompt_steps, summary_of
 from mnemesh.assistants.steps import ASSISTANT, PROMPT
-from mnemesh.disk import sync
+from mnemesh.disk import replace_file
 from mnemesh.versions import restart_notice, upgrade_notice
 
 TYPE_CHECKING = False
@@ -228,11 +228,8 @@ def spool(workspace: str, event: dict[str, Any]) -> None:
     folder = os.path.join(workspace, SPOOL)
     os.makedirs(folder, 0o700, exist_ok=True)
     name = os.path.join(folder, f"{time.time_ns():020}-{os.getpid()}")
-    with open(os.open(f"{name}.part", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-        file.write(json.dumps(event).encode())
-        file.flush()
-        sync(file.fileno())
-    os.rename(f"{name}.part", f"{name}.json")
+    # The node knows the name of the draft, and so can store or erase one that a crash has left.
+    replace_file(f"{name}.json", json.dumps(event).encode(), durable=True, draft=f"{name}.part")
 
 
 def inject(

@@ -11,6 +11,8 @@ import os
 import sys
 import time
 
+from mnemesh.disk import replace_file
+
 OPTIONS = os.path.join(".daemon", "autostart")
 ATTEMPT = os.path.join(".daemon", "autostart.attempt")
 OUTPUT = os.path.join(".daemon", "logs", "output.log")
@@ -21,10 +23,7 @@ RETRY_S = 60
 def set_options(workspace: str, options: list[str] | None) -> None:
     """Record the options with which a hook starts the node; with None, no hook starts it."""
     os.makedirs(os.path.join(workspace, ".daemon"), 0o700, exist_ok=True)
-    file = os.path.join(workspace, OPTIONS)
-    with open(f"{file}.new", "w", encoding="ascii") as stream:
-        json.dump(options, stream)
-    os.rename(f"{file}.new", file)
+    replace_file(os.path.join(workspace, OPTIONS), json.dumps(options).encode())
     if os.path.exists(attempt := os.path.join(workspace, ATTEMPT)):
         os.unlink(attempt)
 

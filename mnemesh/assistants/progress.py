@@ -16,6 +16,7 @@ from mnemesh.assistants.forgetting import FOLDER as FOLDER
 from mnemesh.assistants.live_transcript import Tail, size_of
 from mnemesh.assistants.speakers import cleaned
 from mnemesh.assistants.steps import ASSISTANT, PROMPT, QUEUED
+from mnemesh.disk import replace_file
 from mnemesh.scrub import Scrubber
 
 TYPE_CHECKING = False
@@ -88,10 +89,7 @@ class Progress:
         }
         for folder in (os.path.dirname(self._folder), self._folder):
             os.makedirs(folder, 0o700, exist_ok=True)
-        fresh = f"{self._file}.{os.getpid()}"
-        with open(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-            file.write(json.dumps(saved).encode())
-        os.rename(fresh, self._file)
+        replace_file(self._file, json.dumps(saved).encode())
 
     def delete_old(self) -> None:
         """Delete the files of sessions that ended long ago."""

@@ -15,6 +15,8 @@ import os
 import re
 import zlib
 
+from mnemesh.disk import replace_file
+
 OFF = ".mnemesh-off"
 """A file of this name turns capture and injection off in its folder and below."""
 KEPT_NAME = "mnemesh-name"
@@ -204,15 +206,11 @@ def _read(file: str) -> str:
 
 def _write(file: str, text: str) -> None:
     """Replace a file, unless its folder is read-only: the name then holds until the next move."""
-    fresh = f"{file}.{os.urandom(4).hex()}"
     try:
         os.makedirs(os.path.dirname(file), 0o700, exist_ok=True)
-        with open(fresh, "x", encoding="utf-8", errors="surrogateescape") as stream:
-            stream.write(text)
-        os.rename(fresh, file)
+        replace_file(file, text.encode(errors="surrogateescape"), mode=0o666)
     except OSError:
-        if os.path.exists(fresh):
-            os.unlink(fresh)
+        return
 
 
 def _folder_name(folder: str) -> str:

@@ -26,7 +26,7 @@ from node.cli.command_group import (
     with_path,
 )
 from node.cli.model_choice import warn_of_members
-from node.cli.terminal import memory_count, print_json, print_pairs, safe
+from node.cli.terminal import duration, memory_count, print_json, print_pairs, safe
 from node.process.workspace import Workspace
 from storage.errors import MnemeshError
 
@@ -42,6 +42,8 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
+PROGRESS_COLUMNS: Final = 60
+"""A line of progress is padded to this width, so that it covers the previous one."""
 STATEMENT_S: Final = 86_400.0
 """Statement timeout of `reembed`, which counts and deletes vectors of all memories."""
 
@@ -718,8 +720,11 @@ def _progress(say: Callable[[str, str], None]) -> Callable[[Step], None]:
         terminal = sys.stdout.isatty()
         if terminal or part not in shown:
             shown.add(part)
-            text = f"{step.done:,} of {step.total:,}, {_duration_text(step.seconds_left)} left   "
-            say(text, "\r" if terminal else "\n")
+            text = f"{step.done:,} of {step.total:,}, {duration(step.seconds_left)} left"
+            if terminal:
+                say(text.ljust(PROGRESS_COLUMNS), "\r")
+            else:
+                say(text, "\n")
 
     return report
 
@@ -742,16 +747,7 @@ def _estimate_text(plan: Estimate) -> str:
     before = f" ({plan.done:,} already done)" if plan.done else ""
     return (
         f"{memory_count(plan.rows)} to convert from {plan.old_model} to {plan.new_model}{before}: "
-        f"about {_duration_text(plan.seconds)}, {max(plan.bytes >> 20, 1):,} MiB{free}"
-    )
-
-
-def _duration_text(seconds: float) -> str:
-    whole = round(seconds)
-    if whole < 120:
-        return f"{whole} s"
-    return (
-        f"{whole // 60} min" if whole < 7_200 else f"{whole // 3_600} h {whole % 3_600 // 60} min"
+        f"about {duration(plan.seconds)}, {max(plan.bytes >> 20, 1):,} MiB{free}"
     )
 
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import math
 from dataclasses import asdict
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -27,7 +26,7 @@ from node.cli.command_help import Command
 from node.cli.members import call_despite_outdated, outdated_option, summary
 from node.cli.node_api import WARNED, Api, Node, NotAdmitted, await_ready, open_node, with_node
 from node.cli.output_file import output_options, write_document
-from node.cli.terminal import age, print_json, print_pairs, safe
+from node.cli.terminal import age, duration, print_json, print_pairs, safe
 from node.embed.catalog import label_of
 from node.process.workspace import Workspace
 
@@ -233,12 +232,12 @@ def _switch_pairs(switch: dict[str, Any] | None) -> list[tuple[str, str]]:
     if switch["error"]:
         text += f"; stalled: {switch['error']}"
     elif switch["seconds_left"]:
-        text += f", about {timedelta(seconds=math.ceil(switch['seconds_left']))} left"
+        text += f", about {duration(switch['seconds_left'])} left"
     return [("Switching to", text)]
 
 
 def _time(text: str) -> str:
-    """An ISO 8601 time as `2026-08-01 12:00:00 UTC (5m ago)`."""
+    """An ISO 8601 time as `2026-08-01 12:00:00 UTC (5 minutes ago)`."""
     return f"{datetime.fromisoformat(text).astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC ({age(text)} ago)"
 
 

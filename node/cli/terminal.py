@@ -24,7 +24,6 @@ PLAIN_WIDTH: Final = 120  # columns, if the width is unknown
 MIN_WRAP_WIDTH: Final = 24  # columns
 MEMORY_HEADS: Final = ("id", "created", "agent", "type", "text")
 """The columns of `memory_rows`."""
-_UNITS: Final = ((86_400 * 365, "y"), (86_400, "d"), (3_600, "h"), (60, "m"))
 
 
 def terminal_width() -> int:
@@ -99,7 +98,11 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
 
 
 def _print_unwrapped(columns: Sequence[Sequence[Text]]) -> None:
-    """Print the layout of a terminal, but with each row on one line, however long that is."""
+    """Print the layout of a terminal, but with each row on one line, however long that is.
+
+    Rich pads every row to the longest one, so one text of 20 kB among 1,000 rows makes it write
+    20 MB. For short rows it takes ten times the CPU time of this function.
+    """
     texts = [[cell.plain.replace("\n", " ") for cell in column] for column in columns]
     widths = [max(map(cell_len, column)) for column in texts[:-1]]
     lines = []
@@ -129,7 +132,10 @@ def _longest_word(cell: Text) -> int:
 
 
 def _print_blocks(heads: Sequence[str], rows: Iterable[Sequence[Text]]) -> None:
-    """Print each row as name-value lines, with a blank line between rows."""
+    """Print each row as name-value lines, with a blank line between rows.
+
+    In so little room, a table of rich would break the ids that users copy.
+    """
     for position, row in enumerate(rows):
         if position:
             sys.stdout.write("\n")
@@ -137,7 +143,10 @@ def _print_blocks(heads: Sequence[str], rows: Iterable[Sequence[Text]]) -> None:
 
 
 def print_pairs(pairs: Iterable[tuple[str, object]]) -> None:
-    """Print names and values, one aligned pair per line."""
+    """Print names and values, one aligned pair per line.
+
+    A table of rich would add its import to commands that print no other.
+    """
     known = [(name, safe(value)) for name, value in pairs]
     width = max((len(name) for name, _ in known), default=0)
     for name, value in known:
@@ -161,16 +170,19 @@ def safe(value: object) -> str:
     return "\n".join(printable(line) for line in str(value).split("\n"))
 
 
+def duration(seconds: float) -> str:
+    """A duration in round words, such as `5 minutes` or `an hour`."""
+    import humanize  # 16 ms, which commands without a duration do not spend
+
+    return humanize.naturaldelta(max(seconds, 0))
+
+
 def age(text: str | None, now: datetime | None = None) -> str:
-    """The age of an ISO 8601 time: `5m`, `3h`, `12d`; `-` for None."""
+    """The `duration` since an ISO 8601 time; `-` for None."""
     if text is None:
         return "-"
-    time = datetime.fromisoformat(text)
-    seconds = int(((now or datetime.now(UTC)) - time).total_seconds())
-    for size, unit in _UNITS:
-        if seconds >= size:
-            return f"{seconds // size}{unit}"
-    return f"{max(seconds, 0)}s"
+    elapsed = (now or datetime.now(UTC)) - datetime.fromisoformat(text)
+    return duration(elapsed.total_seconds())
 
 
 def memory_count(count: int) -> str:
@@ -193,7 +205,7 @@ def memory_rows(memories: Iterable[dict[str, Any]]) -> list[tuple[object, ...]]:
 
 
 def created(memory: Mapping[str, Any]) -> str:
-    """A memory's age by `created_at`, the field that lists sort and filter by: `5m ago`."""
+    """A memory's age by `created_at`, the field that lists sort and filter by: `5 minutes ago`."""
     return f"{age(memory['created_at'])} ago"
 
 

@@ -12,6 +12,8 @@ from collections.abc import AsyncIterator, Collection, Iterator
 from datetime import datetime, timedelta
 from typing import Final
 
+from humanize import naturaldelta
+
 from gossip.cores.liveness import PeerState
 from gossip.cores.quarantine import QuarantineCause
 from gossip.gossip_context import GossipContext
@@ -155,7 +157,7 @@ def stamp_problems(services: Services) -> Iterator[NodeProblem]:
     if lead_ms > clock.PARK_MS:  # the most that peers tolerate
         yield NodeProblem(
             "stamps_ahead",
-            f"the clock was set back by {timedelta(seconds=lead_ms // 1000)} while the node was "
+            f"the clock was set back by {naturaldelta(lead_ms / 1000)} while the node was "
             "running; until it catches up, other nodes reject this node's new memories",
             "restart the node",
         )

@@ -1,66 +1,37 @@
-"""Waits for new files in a folder, with inotify on Linux and kqueue on macOS."""
+"""Follows the files of a folder."""
 
 from __future__ import annotations
 
-import ctypes
-import logging
-import os
-import select
-import sys
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
-from functools import partial
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing
 from pathlib import Path
-from typing import Final
 
 import trio
-
-log = logging.getLogger(__name__)
-
-POLL_S: Final = 0.25
-"""The length of a wait if the system cannot watch the folder, as when its watches are used up."""
-IN_CLOSE_WRITE, IN_MOVED_TO, IN_MOVE_SELF = 0x8, 0x80, 0x800
+from watchfiles import awatch
 
 
-@contextmanager
-def watch_folder(folder: Path) -> Iterator[Callable[[], Awaitable[None]]]:
-    """Create a folder if necessary; yields a function that waits until it may have new files."""
-    with ExitStack() as stack:
-        try:
-            folder.mkdir(mode=0o700, exist_ok=True)
-            wait = _watch(folder, stack)
-        except OSError as error:
-            log.debug("a folder is polled, since it cannot be watched: %s", error)
-            wait = partial(trio.sleep, POLL_S)
-        yield wait
+async def follow_folder(
+    folder: Path, on_change: Callable[[], Awaitable[None]], seconds: float
+) -> None:
+    """Call `on_change` once the folder is watched, and then after each change, for `seconds`.
+
+    Creates the folder if necessary. The first call may overlap with the second. Raises OSError if
+    the folder cannot be watched, as when the system's watches are used up.
+    """
+    await trio.Path(folder).mkdir(mode=0o700, exist_ok=True)
+    stop = trio.Event()
+    watch = awatch(folder, watch_filter=None, recursive=False, stop_event=stop)
+    async with trio.open_nursery() as nursery, aclosing(watch):
+        # These tasks first run when the loop below waits, so no file can slip in before the watch.
+        nursery.start_soon(on_change)
+        nursery.start_soon(_stop_after, seconds, stop)
+        async for _ in watch:
+            await on_change()
 
 
-def _watch(folder: Path, stack: ExitStack) -> Callable[[], Awaitable[None]]:
-    if sys.platform == "linux":
-        libc = ctypes.CDLL(None, use_errno=True)
-        events = IN_CLOSE_WRITE | IN_MOVED_TO | IN_MOVE_SELF
-        descriptor = _checked(libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
-        stack.callback(os.close, descriptor)
-        _checked(libc.inotify_add_watch(descriptor, os.fsencode(folder), events))
-        take = partial(os.read, descriptor, 1 << 16)
-    else:
-        queue = stack.enter_context(closing(select.kqueue()))
-        opened = os.open(folder, os.O_RDONLY)
-        stack.callback(os.close, opened)
-        flags = select.KQ_EV_ADD | select.KQ_EV_CLEAR
-        events = select.KQ_NOTE_WRITE | select.KQ_NOTE_DELETE | select.KQ_NOTE_RENAME
-        queue.control([select.kevent(opened, select.KQ_FILTER_VNODE, flags, events)], 0)
-        descriptor = queue.fileno()
-        take = partial(queue.control, None, 1, 0)
-
-    async def wait() -> None:
-        await trio.lowlevel.wait_readable(descriptor)
-        take()
-
-    return wait
-
-
-def _checked(result: int) -> int:
-    if result < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    return result
+async def _stop_after(seconds: float, stop: trio.Event) -> None:
+    """Stop a watch after some time, or at a cancellation, which its thread would not notice."""
+    try:
+        await trio.sleep(seconds)
+    finally:
+        stop.set()

@@ -10,13 +10,13 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-import secrets
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
 from node.importing.sources import ImportFault, ImportItem
+from storage.durable_files import write_file
 
 START: Final = hashlib.sha256(b"mnemesh import 1").hexdigest()
 
@@ -57,12 +57,7 @@ class ProgressFile:
     def save(self, progress: ImportProgress) -> None:
         """Replace the file atomically. Raises OSError."""
         self._file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        fresh = self._file.with_name(f".{self._file.name}.{secrets.token_hex(4)}")
-        try:
-            fresh.write_text(json.dumps(asdict(progress)), encoding="utf-8")
-            fresh.replace(self._file)
-        finally:
-            fresh.unlink(missing_ok=True)
+        write_file(self._file, json.dumps(asdict(progress)).encode())
 
     def delete(self) -> None:
         """Delete the file, if there is one."""

@@ -6,12 +6,13 @@ key and the largest signed head of each log.
 
 from __future__ import annotations
 
-import fcntl
 import json
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
+
+from filelock import FileLock
 
 from erasure.certificates import DocumentRefused
 from erasure.log_entries import stamp
@@ -37,13 +38,13 @@ def cosign_file(file: Path, trust: Path, folder: Path, log: Path | None) -> tupl
     Raises Failure.
     """
     try:
-        head, trusted = TreeHead.from_bytes(_read(file)), _read(trust)
+        head = TreeHead.from_bytes(_read(file))
+        trusted = _read(trust)
         _check_signature(head, Trust.from_bytes(trusted))
         if head.at > stamp(datetime.now(UTC) + MAX_AHEAD):
             raise Failure(f"the head is dated {head.at}, in the future; check the clocks", REFUSED)
         folder.mkdir(mode=0o700, exist_ok=True)
-        with (folder / "lock").open("ab") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+        with FileLock(folder / "lock"):
             key = KeyStore(folder).witness_key()
             _keep(head, folder, log)
     except (DocumentRefused, Malformed) as error:

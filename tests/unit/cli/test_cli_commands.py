@@ -211,9 +211,16 @@ def test_an_unknown_command_names_the_nearest(typed: str, meant: str | None) -> 
 
 @pytest.mark.parametrize(
     ("ago", "text"),
-    [(5, "5s"), (65, "1m"), (7_300, "2h"), (86_400 * 3, "3d"), (86_400 * 800, "2y"), (-9, "0s")],
+    [
+        (5, "5 seconds"),
+        (65, "a minute"),
+        (7_300, "2 hours"),
+        (86_400 * 3, "3 days"),
+        (86_400 * 800, "2 years"),
+        (-9, "a moment"),
+    ],
 )
-def test_an_age_is_short(ago: int, text: str) -> None:
+def test_an_age_is_in_round_words(ago: int, text: str) -> None:
     now = datetime(2026, 8, 1, tzinfo=UTC)
     assert age((now - timedelta(seconds=ago)).isoformat(), now) == text
 

@@ -70,8 +70,10 @@ INCOMPLETE = (
 def main(arguments: list[str]) -> None:
     """Handle the event on standard input. `arguments` have the form `--name=value`."""
     try:
-        options = dict(each.removeprefix("--").partition("=")[::2] for each in arguments)
-        answer = handle(json.loads(sys.stdin.buffer.read().decode(errors="replace")), options)
+        parts = (each.removeprefix("--").partition("=") for each in arguments)
+        options = {name: value for name, _, value in parts}
+        event = json.loads(sys.stdin.buffer.read().decode(errors="replace"))
+        answer = handle(event, options)
     except Exception as error:  # noqa: BLE001 - shown to the user, whose prompt must go on
         cause = error if isinstance(error, OSError) else type(error).__name__
         answer = {"systemMessage": f"mnemesh: the hook failed: {cause}"}
@@ -98,8 +100,10 @@ def handle(event: dict[str, Any], options: dict[str, str]) -> dict[str, Any]:
     if name == "SessionStart" and event.get("source") in ("startup", "resume"):
         progress.folder = None
     # The model may have changed into a nested clone since, or renamed the folder.
-    began = (each for each in (project, progress.folder) if each and os.path.isdir(each))
-    folder = progress.folder = next(began, folder)
+    candidates = [each for each in (project, progress.folder) if each and os.path.isdir(each)]
+    if candidates:
+        folder = candidates[0]
+    progress.folder = folder
     here = repository(folder, keep=True)
     try:
         query = record_event(event, options, owner | {"repository": here}, progress)
@@ -110,8 +114,10 @@ def handle(event: dict[str, Any], options: dict[str, str]) -> dict[str, Any]:
                 problem = forward(options["path"], url)
             except OSError as error:
                 problem = f"{error.strerror or error}; turns are stored later"
-            if problem and (url is None or name == "SessionStart"):
-                return {"systemMessage": f"mnemesh: {problem}"} if name == "SessionStart" else {}
+            if problem and name == "SessionStart":
+                return {"systemMessage": f"mnemesh: {problem}"}
+            if url is None:
+                return {}
         if query is None:
             return {}
         asked = owner | {"folder": folder, "repository": None if "everywhere" in options else here}
@@ -374,7 +380,8 @@ def forward(state: str, url: str) -> str:
                 event = json.load(file)
             if event["session"] in waiting:
                 continue
-            answer = store(url, event, int(name[:20]) // 1_000_000, deadline)
+            spooled_ns = int(name.partition("-")[0])
+            answer = store(url, event, spooled_ns // 1_000_000, deadline)
             code = answer.get("code")
             is_rejected = code in REJECTED or (event["kind"], code) in FUTILE
             if "error" in answer and not is_rejected:

@@ -225,15 +225,20 @@ def list_memories(
     if as_json:
         print_json(page)
         return
-    heads = MEMORY_HEADS
-    rows = memory_rows(page["memories"])
-    if any("user_id" in each for each in page["memories"]):
-        pairs = zip(rows, page["memories"], strict=True)
-        rows = [(*row[:-1], each.get("user_id"), row[-1]) for row, each in pairs]
-        table((*heads[:-1], "user", heads[-1]), rows)
-    else:
-        table(heads, rows)
+    _print_memories(page["memories"])
     next_page(page)
+
+
+def _print_memories(memories: list[dict[str, Any]]) -> None:
+    """Print a table of memories, with the column `user` before the text if any has a user."""
+    heads = [*MEMORY_HEADS]
+    rows = [[*row] for row in memory_rows(memories)]
+    if any("user_id" in memory for memory in memories):
+        column = heads.index("text")
+        heads.insert(column, "user")
+        for row, memory in zip(rows, memories, strict=True):
+            row.insert(column, memory.get("user_id"))
+    table(heads, rows)
 
 
 @click.command(cls=Command)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 from typing import Any, Final, Literal, cast
 
@@ -138,23 +139,7 @@ def recall(
     hits = answer["results"]
     words = word_pattern(query)
     for hit in hits:
-        for each in (hit, *hit.get("around", ())):
-            text = each["content"] if full else excerpt(each["content"], words)
-            each["content"] = highlighted(text, words)
-        for each in hit.get("around", ()):
-            hit["content"].append(f"\n{_neighbour_label(hit, each)}: ", "dim")
-            hit["content"].append(each["content"])
-        if "claim" in hit:  # its path in the knowledge graph
-            hit["content"].append(f"\n{safe(hit['claim'])}", "dim")
-        elif hit["source_id"] is not None:
-            hit["content"].append(f"\nfrom {safe(hit['source_id'])}", "dim")
-        if rivals := hit.get("conflicts_with"):
-            hit["content"].append(f"\nconflicts with {safe(', '.join(rivals))}", "yellow")
-        if dates := [tag for tag in hit["tags"] if tag.startswith(("from:", "until:"))]:
-            hit["content"].append(f"\n{safe(', '.join(dates))}", "dim")
-        for each in hit.get("outdated", ()):
-            ended = f"{each['fact']} outdated since {each['since']}".lstrip()
-            hit["content"].append(f"\n{safe(ended)}", "yellow")
+        hit["content"] = _hit_text(hit, words, full=full)
     for rule in answer["constraints"]:
         click.echo(f"rule for {safe(rule['entity'])}: {safe(rule['content'])}")
     if not hits and answer["meta"]["weak"]:
@@ -173,6 +158,30 @@ def recall(
     if "mesh" in answer:
         _print_mesh(node, answer["mesh"], is_empty=not hits)
     print_lines(warnings(answer["meta"]["degraded"]), err=True)
+
+
+def _hit_text(hit: dict[str, Any], words: re.Pattern[str] | None, *, full: bool) -> Text:
+    """A hit's text with the query's words marked, then its neighbours, source and remarks."""
+
+    def marked(content: str) -> Text:
+        return highlighted(content if full else excerpt(content, words), words)
+
+    text = marked(hit["content"])
+    for neighbour in hit.get("around", ()):
+        text.append(f"\n{_neighbour_label(hit, neighbour)}: ", "dim")
+        text.append(marked(neighbour["content"]))
+    if "claim" in hit:  # its path in the knowledge graph
+        text.append(f"\n{safe(hit['claim'])}", "dim")
+    elif hit["source_id"] is not None:
+        text.append(f"\nfrom {safe(hit['source_id'])}", "dim")
+    if rivals := hit.get("conflicts_with"):
+        text.append(f"\nconflicts with {safe(rivals)}", "yellow")
+    if dates := [tag for tag in hit["tags"] if tag.startswith(("from:", "until:"))]:
+        text.append(f"\n{safe(dates)}", "dim")
+    for each in hit.get("outdated", ()):
+        ended = f"{each['fact']} outdated since {each['since']}".lstrip()
+        text.append(f"\n{safe(ended)}", "yellow")
+    return text
 
 
 def _print_mesh(node: Node, mesh: dict[str, Any], *, is_empty: bool) -> None:

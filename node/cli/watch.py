@@ -82,12 +82,19 @@ def watch(
       mnemesh watch --agent bob --about "suppliers and prices" --tag urgent
     """
     authors = (by,) if by else ()
-    wish = query_filters(
-        {**filters, "agent": authors, "about": about, "everything": everything or None}
+    subscription = query_filters(
+        {
+            **filters,
+            "agent": authors,
+            "about": about,
+            "everything": everything or None,
+            "removals": removals or None,
+        }
     )
-    wish |= {"removals": True} if removals else {}
     left = count
-    connected = waiting = was_blocked = False
+    connected = False
+    waiting = False
+    was_blocked = False
     while left is None or left > 0:
         try:
             if connected and not was_blocked:
@@ -95,7 +102,7 @@ def watch(
             was_blocked = False
             output = _Output()
             node = open_node(path, url, token)
-            request = http_request("watch", {"agent_id": agent, "after": after, **wish})
+            request = http_request("watch", {"agent_id": agent, "after": after, **subscription})
             with node.stream_request(**request) as lines:
                 connected = True
                 for line in lines:

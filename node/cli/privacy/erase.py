@@ -199,22 +199,17 @@ def erase_user(
       mnemesh erase user ann@example.org --all-agents
       mnemesh erase user ann@example.org --project team --basis gdpr-17-1-b --by "ticket 4711"
     """
-    whose = f"agent {request['agent_id']}" if request["agent_id"] else "one agent"
-    if request["all_agents"]:
-        whose = "all agents of this node"
-    elif request["project"]:
-        whose = f"the agents of project {request['project']}"
+    agents = _agents_text(request)
     if not request["dry_run"]:
-        _confirm_by_typing(f"user {request['user_id']} for {whose}", request["user_id"], yes)
+        _confirm_by_typing(f"user {request['user_id']} for {agents}", request["user_id"], yes)
     answer = request_erasure(node, Api.erase_user, request, wait, timeout, quiet=as_json)
     if "related" in answer:
         code = _follow_and_print_all(node, answer, wait, timeout, as_json=as_json)
     else:
         code = print_erasure(node, answer, as_json)
-    known = [each["agent"] for each in answer.get("leftovers", ()) if each["cause"] == "stored"]
-    if others := sorted({*answer.get("other_agents", ()), *filter(None, known)}):
+    if others := _other_agents(answer):
         warning = (
-            f"warning: this covers {whose}. Other agents keep data for the same user: "
+            f"warning: this covers {agents}. Other agents keep data for the same user: "
             f"{', '.join(others)}."
         )
         click.echo(safe(warning), err=True)
@@ -225,6 +220,24 @@ def erase_user(
         )
         click.echo(safe(warning), err=True)
     click.get_current_context().exit(code)
+
+
+def _agents_text(request: dict[str, Any]) -> str:
+    """The agents that the erasure of a user covers, in words."""
+    if request["all_agents"]:
+        return "all agents of this node"
+    if request["project"]:
+        return f"the agents of project {request['project']}"
+    return f"agent {request['agent_id']}" if request["agent_id"] else "one agent"
+
+
+def _other_agents(answer: dict[str, Any]) -> list[str]:
+    """The agents outside an erasure that keep data for its user."""
+    names = set(answer.get("other_agents", ()))
+    for leftover in answer.get("leftovers", ()):
+        if leftover["cause"] == "stored" and leftover["agent"]:
+            names.add(leftover["agent"])
+    return sorted(names)
 
 
 def _spelt_out(user_id: str) -> str:

@@ -133,7 +133,7 @@ def report(found: Answer) -> None:
 @click.option("--force", is_flag=True, help="Overwrite the file if it exists.")
 @request_option
 @with_node
-def export(node: Node, output: Path | None, force: bool, all_agents: bool, **whose: Any) -> None:
+def export(node: Node, output: Path | None, force: bool, all_agents: bool, **request: Any) -> None:
     """Write everything that is stored for the user ID, for an access request.
 
     It reads every node whose `erasure.officer_nodes` includes this one, and names the others. Give
@@ -148,38 +148,40 @@ def export(node: Node, output: Path | None, force: bool, all_agents: bool, **who
       mnemesh user export ann@example.org --all-agents -o ann.zip
       mnemesh user export ann@example.org --agent support -o ann.jsonl
     """
-    _choose_agents(node, whose, all_agents)
+    _choose_agents(node, request, all_agents)
     if output is None:
-        counts = _collect(node, whose, lambda line: click.echo(json_text(line)))
+        counts = _collect(node, request, lambda line: click.echo(json_text(line)))
     elif output.suffix.lower() == ".zip":
-        save_copy(node, Api.copy_user, output, force=force, **whose)
+        save_copy(node, Api.copy_user, output, force=force, **request)
         return
     else:
         with new_file(output, force=force) as file:
-            counts = _collect(node, whose, lambda line: file.write(f"{line}\n".encode()))
+            counts = _collect(node, request, lambda line: file.write(f"{line}\n".encode()))
         others = "1 other record" if counts[1] == 1 else f"{counts[1]:,} other records"
         click.echo(f"{memory_count(counts[0])} and {others} in {output}", err=True)
     if not any(counts):
         click.echo(NO_USER_DATA, err=True)
 
 
-def _choose_agents(node: Node, whose: dict[str, Any], all_agents: bool) -> None:
+def _choose_agents(node: Node, request: dict[str, Any], all_agents: bool) -> None:
     """Set the field `all_agents`, or else say which agents are left out of a request's answer."""
-    whose["all_agents"] = all_agents or None
-    if all_agents or whose["subject_request"] is None:
+    request["all_agents"] = all_agents or None
+    if all_agents or request["subject_request"] is None:
         return
-    user = {name: whose[name] for name in ("user_id", "agent_id", "project")}
+    user = {name: request[name] for name in ("user_id", "agent_id", "project")}
     if others := node.call_long(Api.report_user, **user)["other_agents"]:
         left_out = f"Other agents with data for this user: {', '.join(others)}. Use --all-agents."
         print_lines([left_out], err=True)
 
 
-def _collect(node: Node, whose: dict[str, Any], write: Callable[[str], object]) -> tuple[int, int]:
+def _collect(
+    node: Node, request: dict[str, Any], write: Callable[[str], object]
+) -> tuple[int, int]:
     """Write the lines, and name the nodes that were not read. Counts memories and other records."""
     memories = 0
     records = 0
     missing = []
-    with node.stream(Api.collect_user, **whose) as lines, shown_progress("lines") as advance:
+    with node.stream(Api.collect_user, **request) as lines, shown_progress("lines") as advance:
         for line in lines:
             write(line)
             advance(1)
@@ -200,7 +202,7 @@ def _collect(node: Node, whose: dict[str, Any], write: Callable[[str], object]) 
 @request_option
 @json_option
 @with_node
-def restrict(node: Node, all_agents: bool, lift: bool, as_json: bool, **whose: Any) -> None:
+def restrict(node: Node, all_agents: bool, lift: bool, as_json: bool, **request: Any) -> None:
     """Keep the memories of the user ID, but stop their use (GDPR article 18).
 
     No agent can read or delete them, peers delete their copies, and new ones are refused. With
@@ -211,14 +213,14 @@ def restrict(node: Node, all_agents: bool, lift: bool, as_json: bool, **whose: A
       mnemesh user restrict ann@example.org --all-agents
       mnemesh user restrict ann@example.org --agent support --lift
     """
-    if lift and whose["subject_request"] is not None:
+    if lift and request["subject_request"] is not None:
         raise click.UsageError("--lift cannot be combined with --request")
-    _choose_agents(node, whose, all_agents)
+    _choose_agents(node, request, all_agents)
     if lift:
-        del whose["subject_request"]
-        done = node.call_long(Api.unrestrict_user, **whose)
+        del request["subject_request"]
+        done = node.call_long(Api.unrestrict_user, **request)
     else:
-        done = node.call_long(Api.restrict_user, **whose)
+        done = node.call_long(Api.restrict_user, **request)
     if as_json:
         print_json(done)
         return

@@ -11,6 +11,7 @@ import httpx
 import pytest
 from click.testing import CliRunner
 
+from mnemesh.versions import VERSION
 from node.cli import node_api, progress
 from node.cli.command_group import Failure
 from node.cli.main import cli
@@ -128,10 +129,10 @@ def test_long_work_prints_a_line_now_and_then_on_a_pipe(
 def test_a_recall_marks_what_came_without_a_signature() -> None:
     hit = {"score": 0.5, "tier": "mesh", "source_id": None, "created_at": "2026-01-01T00:00:00Z"}
     hits = [
-        hit | {"agent": None, "agent_id": "a", "content": f"{each}", "verified": each}
+        hit | {"agent": None, "agent_id": "a", "content": f"{each}", "verified": each, "tags": []}
         for each in (True, False)
     ]
-    answer = {"results": hits, "meta": {"weak": False, "degraded": []}}
+    answer = {"results": hits, "constraints": [], "meta": {"weak": False, "degraded": []}}
     with a_node_that_says([(200, [answer])]) as (url, _):
         done = CliRunner().invoke(cli, ["recall", "x", "--reach", "mesh", "--url", url])
     tiers = [line.split()[-2:] for line in done.stdout.splitlines() if " ago " in line]
@@ -185,6 +186,10 @@ def test_a_damaged_line_of_a_move_file_is_named(tmp_path: Path) -> None:
 def test_status_prints_labelled_readable_values(monkeypatch: pytest.MonkeyPatch) -> None:
     state = {
         "problems": [],
+        "warnings": [],
+        "name": "desk",
+        "version": VERSION,
+        "role": "active",
         "node_id": "ab" * 16,
         "mesh_id": "cd" * 16,
         "ready": True,
@@ -202,6 +207,10 @@ def test_status_prints_labelled_readable_values(monkeypatch: pytest.MonkeyPatch)
             "snapshot_refused": None,
             "snapshot_at": None,
             "snapshot_bytes": None,
+            "index": "exact",
+            "index_reason": None,
+            "measured_recall": None,
+            "graph_searches": 0,
         },
         "mesh": {
             "listening": ["0.0.0.0:3851"],
@@ -214,6 +223,9 @@ def test_status_prints_labelled_readable_values(monkeypatch: pytest.MonkeyPatch)
             "backlog": 0,
             "unanswered_copies": 0,
             "relay_cache_bytes": 0,
+            "keeps_all": [],
+            "only_here": 0,
+            "in_step": True,
         },
     }
     away = {"node_id": "ef" * 16, "name": "laptop", "status": "dead", "last_contact": None}
@@ -228,6 +240,20 @@ def test_status_prints_labelled_readable_values(monkeypatch: pytest.MonkeyPatch)
     assert shown[""] == "laptop (efefefef): dead, never reached, backlog 1,200, model other"
     assert shown["Interests"] == "4 published, similarity threshold 0.30"
     assert (shown["Agents"], shown["Projects"]) == ("ann, bob", "none")
+
+
+@pytest.mark.parametrize(
+    ("version", "fix"),
+    [("0.9.0", "upgrade and restart the node"), ("99.0.0", "upgrade this installation")],
+)
+def test_status_says_what_to_upgrade_for_a_node_of_another_version(
+    monkeypatch: pytest.MonkeyPatch, version: str, fix: str
+) -> None:
+    answer_with(monkeypatch, json.dumps({"version": version, "problems": []}))
+    done = CliRunner().invoke(cli, ["status", "--url", URL])
+    code, text, todo = done.stdout.strip().splitlines()
+    assert (done.exit_code, code, todo) == (3, "other_version", f"  fix: {fix}")
+    assert version in text
 
 
 @pytest.mark.parametrize("url", ["HTTP://h:1", "h:1/"])

@@ -56,6 +56,14 @@ as_in_readme() {
   fi
 }
 
+# Runs the slow tests with these markers, even if the installation of their programs fails.
+run_slow_tests() {
+  local status=0
+  install_programs "${CHROMIUM:-chromium}:chromium" npm:npm systemd-analyze:systemd || status=1
+  ops/dev promtool --version || status=1
+  ops/dev test --all -m "$1" --require-programs && return "$status"
+}
+
 # Runs the named steps, or all of STEPS, also after a failure, and exits.
 run_steps() {
   local name started

@@ -1,7 +1,8 @@
 """The two tiers of tests, and the programs that the README does not list as prerequisites.
 
 A test is slow if it has that marker, starts node processes or needs such a program. Slow tests run
-with `--all`, with `--lf`, or when their file or folder is named.
+with `--all`, with `--lf`, or when their file or folder is named. Those that `.ci/long-tests` lists
+also get the marker `long`, by which `.ci/run` and `.ci/long` divide the slow tests between them.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import os
 import re
 import shutil
 from collections.abc import Callable
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 import pytest
@@ -18,6 +20,7 @@ TESTS = Path(__file__).parents[1]
 E2E = TESTS / "e2e"
 UNPACKED = TESTS.parent / ".venv-promtool"
 """Where `ops/dev promtool` puts that program."""
+LONG_TESTS = TESTS.parent / ".ci" / "long-tests"
 SLOW_MODULE = re.compile(r"^pytestmark = .*\bpytest\.mark\.(slow|e2e)\b", re.MULTILINE)
 HINTS = {
     "chromium": "install the package chromium, or set CHROMIUM",
@@ -49,18 +52,28 @@ def is_wholly_slow(path: Path) -> bool:
     return path.match("test_*.py") and bool(SLOW_MODULE.search(path.read_text("utf-8")))
 
 
+def long_patterns() -> list[str]:
+    """The patterns for the ids of the slow tests that only `.ci/long` runs."""
+    lines = LONG_TESTS.read_text("utf-8").splitlines()
+    return [line for line in lines if line and not line.startswith("#")]
+
+
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     return True if not runs_slow_tests(config) and is_wholly_slow(collection_path) else None
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` reads the markers
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    patterns = long_patterns()
     for item in items:
         fixtures = getattr(item, "fixturenames", ())
         if item.path.is_relative_to(E2E):
             item.add_marker("e2e")
         if item.get_closest_marker("e2e") or "optional_program" in fixtures:
             item.add_marker("slow")
+        is_slow = item.get_closest_marker("slow")
+        if is_slow and any(fnmatchcase(item.nodeid, each) for each in patterns):
+            item.add_marker("long")
         if item.path.is_relative_to(TESTS / "postgres") or "postgres_server" in fixtures:
             item.add_marker("postgres")
     if not runs_slow_tests(config):

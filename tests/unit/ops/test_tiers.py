@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -15,7 +16,8 @@ from tests.support import jitter, tiers
 pytestmark = pytest.mark.slow
 
 FILES = {
-    "pytest.ini": "[pytest]\ntestpaths = tests\nmarkers =\n slow\n e2e\n postgres",
+    "pytest.ini": "[pytest]\ntestpaths = tests\nmarkers =\n slow\n long\n e2e\n postgres",
+    ".ci/long-tests": "# Only slow tests can match.\n\ntests/e2e/*\ntests/postgres/*\n",
     "tests/conftest.py": "pytest_plugins = ['tests.support.tiers']",
     "tests/e2e/test_nodes.py": "def test_node(): pass",
     "tests/unit/test_tool.py": """import pytest, sys
@@ -43,7 +45,7 @@ def outcomes(tmp_path: Path):
 
     def run(line: str) -> dict[str, str]:
         environment = {"PATH": str(tmp_path), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-        command = [sys.executable, "-m", "pytest", "-v", *line.split()]
+        command = [sys.executable, "-m", "pytest", "-v", *shlex.split(line)]
         done = subprocess.run(
             command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=90
         )
@@ -52,10 +54,17 @@ def outcomes(tmp_path: Path):
     return run
 
 
-def test_the_two_steps_of_ci_run_each_test_once(outcomes) -> None:
+def test_the_three_steps_of_ci_run_each_test_once(outcomes) -> None:
     assert outcomes("").keys() == {"quick", "rows"}
-    assert outcomes("--all -m slow").keys() == {"node", "search", "alerts"}
+    assert outcomes("--all -m 'slow and not long'").keys() == {"search", "alerts"}
+    assert outcomes("--all -m long").keys() == {"node"}
     assert outcomes("--lf") == {"search": "FAILED"}
+
+
+def test_each_pattern_of_the_long_tests_names_a_file() -> None:
+    for pattern in tiers.long_patterns():
+        files = pattern.partition("::")[0]
+        assert any(tiers.TESTS.parent.glob(files)), pattern
 
 
 def test_a_named_folder_runs_whole_and_a_folder_implies_its_marker(outcomes) -> None:

@@ -92,7 +92,7 @@ test("a watch sends its subjects, filters, agent and user, and the same ones whe
   tags.push("later");
   assert.deepEqual(await numbers(watch, 2), [4, 5]);
   const asked = { about: '["cells","motors"]', tags: "a,b", since: "1970-01-01T00:00:00.000Z" };
-  const same = { ...asked, agent_id: "buyer", user_id: "ann", include_general: "false" };
+  const same = { ...asked, agent_id: "buyer", user_id: "ann", include_general: "false", removals: "false" };
   assert.deepEqual(node.calls[0].query, { ...same, after: "3" });
   assert.deepEqual(node.calls.at(-1)!.query, { ...same, after: "4" });
 });

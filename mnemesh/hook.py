@@ -29,8 +29,8 @@ from mnemesh.assistants.progress import Progress
 from mnemesh.assistants.repository import off_marker, repository
 from mnemesh.assistants.speakers import SCRIPT, cleaned, prompt_steps, summary_of
 from mnemesh.assistants.steps import ASSISTANT, PROMPT
-from mnemesh.disk import sync
-from mnemesh.versions import restart_notice
+from mnemesh.disk import replace_file
+from mnemesh.versions import restart_notice, upgrade_notice
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -65,15 +65,15 @@ INCOMPLETE = (
     "mnemesh: this node may lack some of the team's notes. Your prompts stay here, unless you "
     "install the hooks with `--reach mesh`."
 )
-NEWER_FIELDS = ("repository", "exclude", "captured_at", "by_time")
-"""Fields of requests that earlier nodes refuse."""
 
 
 def main(arguments: list[str]) -> None:
     """Handle the event on standard input. `arguments` have the form `--name=value`."""
     try:
-        options = dict(each.removeprefix("--").partition("=")[::2] for each in arguments)
-        answer = handle(json.loads(sys.stdin.buffer.read().decode(errors="replace")), options)
+        parts = (each.removeprefix("--").partition("=") for each in arguments)
+        options = {name: value for name, _, value in parts}
+        event = json.loads(sys.stdin.buffer.read().decode(errors="replace"))
+        answer = handle(event, options)
     except Exception as error:  # noqa: BLE001 - shown to the user, whose prompt must go on
         cause = error if isinstance(error, OSError) else type(error).__name__
         answer = {"systemMessage": f"mnemesh: the hook failed: {cause}"}
@@ -100,8 +100,10 @@ def handle(event: dict[str, Any], options: dict[str, str]) -> dict[str, Any]:
     if name == "SessionStart" and event.get("source") in ("startup", "resume"):
         progress.folder = None
     # The model may have changed into a nested clone since, or renamed the folder.
-    began = (each for each in (project, progress.folder) if each and os.path.isdir(each))
-    folder = progress.folder = next(began, folder)
+    candidates = [each for each in (project, progress.folder) if each and os.path.isdir(each)]
+    if candidates:
+        folder = candidates[0]
+    progress.folder = folder
     here = repository(folder, keep=True)
     try:
         query = record_event(event, options, owner | {"repository": here}, progress)
@@ -112,8 +114,10 @@ def handle(event: dict[str, Any], options: dict[str, str]) -> dict[str, Any]:
                 problem = forward(options["path"], url)
             except OSError as error:
                 problem = f"{error.strerror or error}; turns are stored later"
-            if problem and (url is None or name == "SessionStart"):
-                return {"systemMessage": f"mnemesh: {problem}"} if name == "SessionStart" else {}
+            if problem and name == "SessionStart":
+                return {"systemMessage": f"mnemesh: {problem}"}
+            if url is None:
+                return {}
         if query is None:
             return {}
         asked = owner | {"folder": folder, "repository": None if "everywhere" in options else here}
@@ -230,11 +234,8 @@ def spool(workspace: str, event: dict[str, Any]) -> None:
     folder = os.path.join(workspace, SPOOL)
     os.makedirs(folder, 0o700, exist_ok=True)
     name = os.path.join(folder, f"{time.time_ns():020}-{os.getpid()}")
-    with open(os.open(f"{name}.part", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-        file.write(json.dumps(event).encode())
-        file.flush()
-        sync(file.fileno())
-    os.rename(f"{name}.part", f"{name}.json")
+    # The node knows the name of the draft, and so can store or erase one that a crash has left.
+    replace_file(f"{name}.json", json.dumps(event).encode(), durable=True, draft=f"{name}.part")
 
 
 def inject(
@@ -267,7 +268,7 @@ def inject(
             if url is None:
                 answer = ask_workspace(options["path"], body, deadline)
             else:
-                answer = request_any_release(url, "/api/context", body, deadline)
+                answer = ask_remote(url, "/api/context", body, deadline)
         except OSError as error:
             answer = {"error": f"the node did not answer ({error.strerror or error})"}
         if "error" in answer:
@@ -283,22 +284,12 @@ def inject(
         progress.needs_opening = False
     daemon = os.path.join(options["path"], ".daemon")
     if (notice := restart_notice(daemon)) and is_locked(os.path.join(daemon, "lock")):
-        problem = f"mnemesh: {notice}"  # with every prompt, since an older node mixes repositories
+        problem = f"mnemesh: {notice}"  # with every prompt, until the node is restarted
     output: dict[str, Any] = {"systemMessage": problem} if problem else {}
     if texts:
         context = {"hookEventName": name, "additionalContext": "\n".join(texts)}
         output["hookSpecificOutput"] = context
     return output
-
-
-def request_any_release(
-    url: str, path: str, body: dict[str, Any], deadline: float, *login: str | None
-) -> dict[str, Any]:
-    """As `request`, but repeated without NEWER_FIELDS for a node that does not know them."""
-    answer = request(url, path, body, deadline, *login)
-    if str(answer.get("error")).removeprefix("unknown field: ") in NEWER_FIELDS:
-        return request(url, path, body | dict.fromkeys(NEWER_FIELDS), deadline, *login)
-    return answer
 
 
 def ask_workspace(workspace: str, body: dict[str, Any], deadline: float) -> dict[str, Any]:
@@ -319,7 +310,23 @@ def ask_workspace(workspace: str, body: dict[str, Any], deadline: float) -> dict
         url = loopback_url(daemon) or url
         token = read("credential")
     certificate = read("http.crt") if url.startswith("https:") else None
-    return request_any_release(url, "/api/context", body, deadline, token, certificate)
+    return request(url, "/api/context", body, deadline, token, certificate)
+
+
+def ask_remote(url: str, path: str, body: dict[str, Any], deadline: float) -> dict[str, Any]:
+    """The answer of a node on another machine. Raises OSError.
+
+    If a node of another version refuses the request, the error says what to upgrade. It then has no
+    code, so that a spooled event waits for the upgrade instead of counting as rejected.
+    """
+    answer = request(url, path, body, deadline)
+    if "error" not in answer:
+        return answer
+    health = request(url, "/health", None, deadline)
+    if "error" in health:
+        return {"error": health["error"]}
+    notice = upgrade_notice(health.get("version"))
+    return answer if notice is None else {"error": notice}
 
 
 def first_ready(urls: list[str]) -> str:
@@ -373,9 +380,11 @@ def forward(state: str, url: str) -> str:
                 event = json.load(file)
             if event["session"] in waiting:
                 continue
-            answer = store(url, event, int(name[:20]) // 1_000_000, deadline)
-            is_futile = (event["kind"], answer.get("code")) in FUTILE
-            if "error" in answer and not (is_futile or answer.get("code") in REJECTED):
+            spooled_ns = int(name.partition("-")[0])
+            answer = store(url, event, spooled_ns // 1_000_000, deadline)
+            code = answer.get("code")
+            is_rejected = code in REJECTED or (event["kind"], code) in FUTILE
+            if "error" in answer and not is_rejected:
                 waiting[event["session"]] = f"turns wait in {folder}: {answer['error']}"
             else:
                 os.unlink(os.path.join(folder, name))
@@ -389,12 +398,12 @@ def store(url: str, event: dict[str, Any], at_ms: int, deadline: float) -> dict[
     at = time_text(at_ms)
     if kind == "retract":
         body["filters"] = {"sequence": body.pop("session"), "since": time_text(event["since_ms"])}
-        return request(url, "/api/memory/forget", body, deadline)
+        return ask_remote(url, "/api/memory/forget", body, deadline)
     if kind == "end":
-        return request_any_release(url, "/api/sessions/end", body | {"captured_at": at}, deadline)
+        return ask_remote(url, "/api/sessions/end", body | {"captured_at": at}, deadline)
     body["harness"] = event["harness"]
     if kind not in ("user", SCRIPT, ASSISTANT):
-        return request_any_release(url, "/api/sessions/start", body | {"captured_at": at}, deadline)
+        return ask_remote(url, "/api/sessions/start", body | {"captured_at": at}, deadline)
     if event.get("repository"):
         body["metadata"] = {"repository": event["repository"]}
     body["scrub"] = False  # it was scrubbed whole, before it went to the spool
@@ -404,7 +413,7 @@ def store(url: str, event: dict[str, Any], at_ms: int, deadline: float) -> dict[
     body["messages"] = [
         {"role": kind, "content": piece, "created_at": said_at} for piece in pieces(event["text"])
     ]
-    return request_any_release(url, "/api/sessions/append", body | {"by_time": True}, deadline)
+    return ask_remote(url, "/api/sessions/append", body | {"by_time": True}, deadline)
 
 
 def time_text(at_ms: int) -> str:

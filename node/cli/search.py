@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 from typing import Any, Final, Literal, cast
 
@@ -138,24 +139,8 @@ def recall(
     hits = answer["results"]
     words = word_pattern(query)
     for hit in hits:
-        for each in (hit, *hit.get("around", ())):
-            text = each["content"] if full else excerpt(each["content"], words)
-            each["content"] = highlighted(text, words)
-        for each in hit.get("around", ()):
-            hit["content"].append(f"\n{_neighbour_label(hit, each)}: ", "dim")
-            hit["content"].append(each["content"])
-        if "claim" in hit:  # its path in the knowledge graph
-            hit["content"].append(f"\n{safe(hit['claim'])}", "dim")
-        elif hit["source_id"] is not None:
-            hit["content"].append(f"\nfrom {safe(hit['source_id'])}", "dim")
-        if rivals := hit.get("conflicts_with"):
-            hit["content"].append(f"\nconflicts with {safe(', '.join(rivals))}", "yellow")
-        if dates := [x for x in hit.get("tags", ()) if x.startswith(("from:", "until:"))]:
-            hit["content"].append(f"\n{safe(', '.join(dates))}", "dim")
-        for each in hit.get("outdated", ()):
-            ended = f"{each['fact']} outdated since {each['since']}".lstrip()
-            hit["content"].append(f"\n{safe(ended)}", "yellow")
-    for rule in answer.get("constraints", ()):
+        hit["content"] = _hit_text(hit, words, full=full)
+    for rule in answer["constraints"]:
         click.echo(f"rule for {safe(rule['entity'])}: {safe(rule['content'])}")
     if not hits and answer["meta"]["weak"]:
         click.echo("no good results: all matches are weak (below search.min_score)")
@@ -175,6 +160,30 @@ def recall(
     print_lines(warnings(answer["meta"]["degraded"]), err=True)
 
 
+def _hit_text(hit: dict[str, Any], words: re.Pattern[str] | None, *, full: bool) -> Text:
+    """A hit's text with the query's words marked, then its neighbours, source and remarks."""
+
+    def marked(content: str) -> Text:
+        return highlighted(content if full else excerpt(content, words), words)
+
+    text = marked(hit["content"])
+    for neighbour in hit.get("around", ()):
+        text.append(f"\n{_neighbour_label(hit, neighbour)}: ", "dim")
+        text.append(marked(neighbour["content"]))
+    if "claim" in hit:  # its path in the knowledge graph
+        text.append(f"\n{safe(hit['claim'])}", "dim")
+    elif hit["source_id"] is not None:
+        text.append(f"\nfrom {safe(hit['source_id'])}", "dim")
+    if rivals := hit.get("conflicts_with"):
+        text.append(f"\nconflicts with {safe(rivals)}", "yellow")
+    if dates := [tag for tag in hit["tags"] if tag.startswith(("from:", "until:"))]:
+        text.append(f"\n{safe(dates)}", "dim")
+    for each in hit.get("outdated", ()):
+        ended = f"{each['fact']} outdated since {each['since']}".lstrip()
+        text.append(f"\n{safe(ended)}", "yellow")
+    return text
+
+
 def _print_mesh(node: Node, mesh: dict[str, Any], *, is_empty: bool) -> None:
     """Print the queried members; with `--explain`, one line each.
 
@@ -186,7 +195,7 @@ def _print_mesh(node: Node, mesh: dict[str, Any], *, is_empty: bool) -> None:
     click.echo(
         f"asked {mesh['asked']} of {mesh['members']} other nodes, {mesh['answered']} answered"
     )
-    if unreachable := mesh.get("unreachable"):
+    if unreachable := mesh["unreachable"]:
         click.echo(
             f"{unreachable} of {mesh['members']} could not be reached; see `mnemesh members`"
         )
@@ -219,9 +228,7 @@ def _print_mesh(node: Node, mesh: dict[str, Any], *, is_empty: bool) -> None:
 
 def _neighbour_label(hit: dict[str, Any], neighbour: dict[str, Any]) -> str:
     """The side of a neighbour, with its author if that is not the hit's."""
-    side = neighbour.get("side")
-    if side is None:  # from a node of an earlier release
-        side = "before" if neighbour["position"] < hit["position"] else "after"
+    side = neighbour["side"]
     if neighbour["agent_id"] == hit["agent_id"]:
         return str(side)
     return f"{side}, {safe(neighbour['agent'] or neighbour['agent_id'])}"
@@ -251,8 +258,7 @@ def _explained(hit: dict[str, Any]) -> tuple[object, ...]:
         for name, each in sorted(hit["explain"].items(), key=lambda pair: -pair[1]["part"])
         if round(each["part"], 3)
     )
-    if "relevance" in hit:
-        shares += f"; relevance {hit['relevance']:.3f}"
+    shares += f"; relevance {hit['relevance']:.3f}"
     text = Text(f"{safe(hit['id'])}\n") + hit["content"] + Text(f"\n{safe(shares)}", "dim")
     return (score, *parts, *rest[:-1], text)
 

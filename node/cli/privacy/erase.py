@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
-import httpx
 
 from node.cli.command_group import (
     ERASURE_USAGE,
@@ -200,22 +199,17 @@ def erase_user(
       mnemesh erase user ann@example.org --all-agents
       mnemesh erase user ann@example.org --project team --basis gdpr-17-1-b --by "ticket 4711"
     """
-    whose = f"agent {request['agent_id']}" if request["agent_id"] else "one agent"
-    if request["all_agents"]:
-        whose = "all agents of this node"
-    elif request["project"]:
-        whose = f"the agents of project {request['project']}"
+    agents = _agents_text(request)
     if not request["dry_run"]:
-        _confirm_by_typing(f"user {request['user_id']} for {whose}", request["user_id"], yes)
+        _confirm_by_typing(f"user {request['user_id']} for {agents}", request["user_id"], yes)
     answer = request_erasure(node, Api.erase_user, request, wait, timeout, quiet=as_json)
     if "related" in answer:
         code = _follow_and_print_all(node, answer, wait, timeout, as_json=as_json)
     else:
         code = print_erasure(node, answer, as_json)
-    known = [each["agent"] for each in answer.get("leftovers", ()) if each["cause"] == "stored"]
-    if others := sorted({*answer.get("other_agents", ()), *filter(None, known)}):
+    if others := _other_agents(answer):
         warning = (
-            f"warning: this covers {whose}. Other agents keep data for the same user: "
+            f"warning: this covers {agents}. Other agents keep data for the same user: "
             f"{', '.join(others)}."
         )
         click.echo(safe(warning), err=True)
@@ -226,6 +220,24 @@ def erase_user(
         )
         click.echo(safe(warning), err=True)
     click.get_current_context().exit(code)
+
+
+def _agents_text(request: dict[str, Any]) -> str:
+    """The agents that the erasure of a user covers, in words."""
+    if request["all_agents"]:
+        return "all agents of this node"
+    if request["project"]:
+        return f"the agents of project {request['project']}"
+    return f"agent {request['agent_id']}" if request["agent_id"] else "one agent"
+
+
+def _other_agents(answer: dict[str, Any]) -> list[str]:
+    """The agents outside an erasure that keep data for its user."""
+    names = set(answer.get("other_agents", ()))
+    for leftover in answer.get("leftovers", ()):
+        if leftover["cause"] == "stored" and leftover["agent"]:
+            names.add(leftover["agent"])
+    return sorted(names)
 
 
 def _spelt_out(user_id: str) -> str:
@@ -359,19 +371,12 @@ def request_erasure(
 ) -> dict[str, Any]:
     """Request an erasure with the options that are set, wait for it, and return its state."""
     given = {name: value for name, value in request.items() if value not in (None, False)}
-    answer: dict[str, Any] = read_json(checked(_begin(node, method, given)))
+    if method is Api.erase_user:
+        given["wait"] = False  # `_follow` waits instead of the node
+    answer: dict[str, Any] = erasure_call(node, method, **given)
     if request["dry_run"] or not answer.get("erasure_id"):
         return answer
     return answer | _follow(node, answer, wait, timeout, quiet=quiet)
-
-
-def _begin(node: Node, method: Method[...], given: dict[str, Any]) -> httpx.Response:
-    """Start an erasure. The node should not wait for its end, since `_follow` does that."""
-    if method is Api.erase_user:
-        response = node.send(method, **given, wait=False)
-        if response.is_success or "unknown field" not in response.text:  # 0.3 has no `wait`
-            return response
-    return node.send(method, **given)
 
 
 def _follow(

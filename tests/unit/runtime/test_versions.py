@@ -16,7 +16,7 @@ def test_the_client_knows_the_version_of_the_package():
 @pytest.mark.parametrize(
     ("running", "said"),
     [
-        (None, "older version of mnemesh (0.3 or earlier)"),
+        (None, "older version of mnemesh (unknown)"),
         ("0.9.3", "older version of mnemesh (0.9.3)"),
         ("0.10.0rc1", "must be restarted"),
         ("0.11.0", "newer than this program"),

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import errno
-import os
 from pathlib import Path
 from typing import Literal
 
 import msgspec
 
-from node.config.edit import with_keys
+from node.config.edit import edit_file
 from node.config.sections import EmbeddingSection
 from node.embed.catalog import BUNDLED_NAME
-from storage.durable_files import write_file
-from storage.errors import Conflict
 
 
 class ModelKeys(msgspec.Struct, frozen=True):
@@ -46,21 +42,12 @@ class ModelKeys(msgspec.Struct, frozen=True):
 
     def write(self, file: Path, section: EmbeddingSection) -> None:
         """Set these keys in agent.yaml, which has `section`. Raises Conflict."""
-        file = file.resolve()
-        changes = self._changes(section)
-        if not changes:
-            return
-        content = with_keys(file, "embedding", changes)
-        try:
-            if file.exists() and not os.access(file, os.W_OK):
-                raise PermissionError(errno.EACCES, "it is read-only")
-            write_file(file, content)
-        except OSError as error:
-            raise Conflict(f"{file} cannot be changed: {error.strerror}") from error
+        if changes := self._changes(section):
+            edit_file(file, {f"embedding.{key}": value for key, value in changes.items()})
 
     def _changes(self, section: EmbeddingSection) -> dict[str, str | None]:
         wanted = msgspec.structs.asdict(self) | {"dimensions": None}
-        # `with_keys` puts each new key first.
+        # `edit_file` puts each new key first.
         return {
             key: wanted[key] for key in reversed(wanted) if wanted[key] != getattr(section, key)
         }

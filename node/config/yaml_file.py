@@ -1,10 +1,8 @@
 """Reads a YAML file of up to 256 KiB as maps with text keys, lists and scalars.
 
-Scalars are those of the core schema of YAML 1.2: `0500` is 500, and `yes`, `1_000` and `1:30` are
-texts. PyYAML alone reads them by YAML 1.1, as 320, true, 1000 and 90.
-
-Aliases are refused, because they can expand to any size, and so are duplicate keys, of which PyYAML
-would keep the last. Errors have line and column but no text of the file, which can hold secrets.
+ruamel.yaml parses it as YAML 1.2, where `yes`, `off` and `1:30` are texts and `0500` is 500.
+Aliases are refused, because they can expand to any size. The library's errors quote the file,
+which can hold secrets, so only their line and column are passed on.
 """
 
 from __future__ import annotations
@@ -14,13 +12,18 @@ import re
 import stat
 import unicodedata
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
-import yaml
-from yaml.events import AliasEvent, Event
-from yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
+from ruamel.yaml import YAML
+from ruamel.yaml.composer import Composer
+from ruamel.yaml.constructor import SafeConstructor
+from ruamel.yaml.error import MarkedYAMLError, StreamMark, YAMLError
+from ruamel.yaml.events import AliasEvent
+from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
+from ruamel.yaml.resolver import VersionedResolver
+from ruamel.yaml.tokens import ScalarToken
 
 from mnemesh.client.folders import ownership_fault
 from node.text_files import TextError, decode
@@ -28,8 +31,12 @@ from node.text_files import TextError, decode
 MAX_FILE_BYTES: Final = 1 << 18
 MAX_DEPTH: Final = 20  # nested lists and mappings
 REPEATABLE: Final = ("gossip", "search", "erasure")
-"""Sections that may appear twice with different keys. Scripts append them to a new agent.yaml,
-which had none of them before 0.4. An appended key also replaces one that is `auto`."""
+"""Sections that may appear twice with different keys, since scripts append them to a file that may
+have them already. An appended key also replaces one that is `auto`."""
+_PARSER_ERRORS: Final = (YAMLError, ValueError, LookupError, AssertionError)
+"""The library raises the last three for a value that does not fit its tag, as in `!!bool 2`, and
+for an unknown version of YAML."""
+_BEYOND_CORE_SCHEMA: Final = re.compile(r"_|^[-+]?0b|^[-+]0[ox]|^\d{4}-|^(<<|=)$")
 _INVISIBLE: Final = re.compile(
     "[\t\xa0\xad\u1680\u2000-\u200f\u202a-\u202f\u205f\u2060\u3000\ufeff]"
     "|(?P<control>[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f])"
@@ -76,17 +83,20 @@ def parse_yaml_map(data: bytes) -> dict[str, Any]:
 
 def parse_yaml_text(text: str, *, as_typed: bool = False) -> dict[str, Any]:
     """As `read_yaml_map`. With `as_typed`, `01234` and `1.10` stay text, to keep their digits."""
-    try:
-        value = yaml.load(text, Loader=_AsTypedLoader if as_typed else _Loader)
-    except yaml.MarkedYAMLError as error:
-        raise YamlProblem(stray_character(text, error) or _where(error)) from error
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
-        raise YamlProblem(stray_character(text) or "is not valid YAML") from error
+    with _as_problem(text):
+        value = _parser(as_typed=as_typed).load(text)
     if value is None:
         return {}
     if not isinstance(value, dict):
         raise YamlProblem(stray_character(text) or "must be a map at the top level")
     return value
+
+
+def syntax_tree(text: str) -> MappingNode | None:
+    """The nodes of a file with their positions; None if it has no keys. Raises YamlProblem."""
+    with _as_problem(text):
+        root = _parser().compose(text)
+    return root if isinstance(root, MappingNode) else None
 
 
 def entries(section: dict[str, Any], path: str = "") -> Iterator[tuple[str, dict[str, Any], str]]:
@@ -97,7 +107,7 @@ def entries(section: dict[str, Any], path: str = "") -> Iterator[tuple[str, dict
             yield from entries(section[name], f"{path}{name}.")
 
 
-def stray_character(text: str, error: yaml.MarkedYAMLError | None = None) -> str | None:
+def stray_character(text: str, error: MarkedYAMLError | None = None) -> str | None:
     """Where a refused text has a tab, a no-break space or the like in place of a space, if it has.
 
     Such characters are harmless within a value or a comment, unless the `error` is at one.
@@ -106,11 +116,10 @@ def stray_character(text: str, error: yaml.MarkedYAMLError | None = None) -> str
     values = set[int]()
     if plain == text:
         return None
-    with suppress(yaml.YAMLError):  # the values before another fault still count
-        for token in yaml.scan(plain):
-            if isinstance(token, yaml.ScalarToken) and not plain.startswith(
-                ":", token.end_mark.index
-            ):
+    with suppress(*_PARSER_ERRORS):  # the values before another fault still count
+        for token in _parser().scan(plain):
+            is_key = plain.startswith(":", token.end_mark.index)
+            if isinstance(token, ScalarToken) and not is_key:
                 values.update(range(token.start_mark.index, token.end_mark.index))
     for comment in re.finditer(r"(?<!\S)#.*", plain):
         values.update(range(*comment.span()))
@@ -133,8 +142,10 @@ def line_of(path: Path, key: str) -> int | None:
 
     For a missing key, the line of its nearest parent section, or None.
     """
-    node = yaml.compose(decode(path.read_bytes()), Loader=_Loader)
-    line = None
+    node: Node | None = syntax_tree(decode(path.read_bytes()))
+    if isinstance(node, MappingNode):
+        _merge_repeated(node)
+    line: int | None = None
     for part in re.findall(r"[^.\[\]]+", key):
         if isinstance(node, MappingNode):
             pairs = [(name, value) for name, value in node.value if name.value == part]
@@ -149,46 +160,70 @@ def line_of(path: Path, key: str) -> int | None:
     return line
 
 
-class _Loader(yaml.SafeLoader):
-    yaml_implicit_resolvers = {}  # noqa: RUF012 - those of YAML 1.1 are not inherited
+@contextmanager
+def _as_problem(text: str) -> Iterator[None]:
+    """Raise YamlProblem in place of the library's errors."""
+    try:
+        yield
+    except MarkedYAMLError as error:
+        raise YamlProblem(stray_character(text, error) or _where(error)) from error
+    except _PARSER_ERRORS as error:
+        raise YamlProblem(stray_character(text) or "is not valid YAML") from error
 
-    def __init__(self, stream: str) -> None:
-        super().__init__(stream)
-        self._depth = 0
 
-    def compose_document(self) -> Node | None:
-        root = super().compose_document()
-        if isinstance(root, MappingNode):
-            for section in REPEATABLE:
-                found = [pair for pair in root.value if pair[0].value == section]
-                if all(isinstance(body, MappingNode) for _, body in found):
-                    for repeated in found[1:]:
-                        first = found[0][1]
-                        given = [key.value for key, _ in repeated[1].value]
-                        kept = [
-                            (key, value)
-                            for key, value in first.value
-                            if value.value != "auto" or key.value not in given
-                        ]
-                        first.value = kept + repeated[1].value
-                        root.value.remove(repeated)
-        return root
+def _parser(*, as_typed: bool = False) -> YAML:
+    parser = YAML(typ="safe", pure=True)
+    parser.Resolver = _CoreResolver
+    parser.Composer = _BoundedComposer
+    parser.Constructor = _AsTypedConstructor if as_typed else _Constructor
+    return parser
 
-    def compose_node(self, parent: Node | None, index: int) -> Node | None:
-        event: Event = self.peek_event()  # type: ignore[no-untyped-call]
+
+class _CoreResolver(VersionedResolver):
+    """Leaves `2026-12-01`, `1_000` and `0b11` as texts, as the core schema of YAML 1.2 does.
+
+    The library reads them as a date and as numbers, which would change a name or a tag.
+    """
+
+    @property
+    def processing_version(self) -> tuple[int, int]:
+        return (1, 2)  # also after `%YAML 1.1`, so that `off` never becomes false
+
+    def resolve(self, kind: type[Node], value: str, implicit: object) -> Any:
+        if kind is ScalarNode and _BEYOND_CORE_SCHEMA.search(value):
+            return self.DEFAULT_SCALAR_TAG
+        return super().resolve(kind, value, implicit)
+
+
+class _BoundedComposer(Composer):
+    """Refuses aliases and deep nesting."""
+
+    _depth = 0
+
+    def compose_node(self, parent: Node | None, index: object) -> Any:
+        event = self.parser.peek_event()
         if isinstance(event, AliasEvent):
             raise _refuse("aliases are not allowed", event.start_mark)
         if self._depth >= MAX_DEPTH:
             raise _refuse("nested too deeply", event.start_mark)
+        self.anchors.clear()  # the warning about a repeated anchor would quote the file
         self._depth += 1
-        try:
-            return super().compose_node(parent, index)
-        finally:
-            self._depth -= 1
+        node = super().compose_node(parent, index)
+        self._depth -= 1
+        return node
 
-    def construct_mapping(self, node: MappingNode, deep: bool = False) -> dict[Any, Any]:
+
+class _Constructor(SafeConstructor):
+    """Builds maps with unique text keys, after merging the REPEATABLE sections."""
+
+    def construct_document(self, node: Node) -> Any:
+        if isinstance(node, MappingNode):
+            _merge_repeated(node)
+        return super().construct_document(node)
+
+    def construct_mapping(self, node: Node, deep: bool = False) -> Any:
         seen: set[str] = set()
-        for key, _ in node.value:
+        for key, _ in node.value if isinstance(node, MappingNode) else ():
             if not isinstance(key, ScalarNode) or key.tag != "tag:yaml.org,2002:str":
                 raise _refuse("a key must be text", key.start_mark)
             if key.value in seen:
@@ -197,28 +232,7 @@ class _Loader(yaml.SafeLoader):
         return super().construct_mapping(node, deep)
 
 
-def _whole_number(loader: _Loader, node: ScalarNode) -> int:
-    text = str(node.value)
-    return int(text, 0) if text.startswith(("0o", "0x")) else int(text)
-
-
-_Loader.add_constructor("tag:yaml.org,2002:int", _whole_number)
-for _tag, _pattern, _first in (
-    ("bool", r"true|True|TRUE|false|False|FALSE", "tTfF"),
-    ("int", r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+", "-+0123456789"),
-    (
-        "float",
-        r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?|[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)",
-        "-+.0123456789",
-    ),
-    ("null", r"~|null|Null|NULL|", ["~", "n", "N", ""]),
-):
-    _Loader.add_implicit_resolver(
-        f"tag:yaml.org,2002:{_tag}", re.compile(f"(?:{_pattern})\\Z"), list(_first)
-    )
-
-
-class _AsTypedLoader(_Loader):
+class _AsTypedConstructor(_Constructor):
     def construct_object(self, node: Node, deep: bool = False) -> Any:
         value = super().construct_object(node, deep)
         is_changed = type(value) in (int, float) and str(value) != node.value
@@ -226,15 +240,39 @@ class _AsTypedLoader(_Loader):
         return node.value if is_changed or is_huge else value
 
 
-class _Refused(yaml.MarkedYAMLError):
+def _merge_repeated(root: MappingNode) -> None:
+    for section in REPEATABLE:
+        _merge_section(root, section)
+
+
+def _merge_section(root: MappingNode, section: str) -> None:
+    """Move the keys of each later map named `section` into the first one."""
+    bodies = [body for name, body in root.value if name.value == section]
+    if len(bodies) < 2 or not all(isinstance(body, MappingNode) for body in bodies):
+        return
+    first, *later = bodies
+    for body in later:
+        given = [key.value for key, _ in body.value]
+        kept = [
+            (key, value)
+            for key, value in first.value
+            if value.value != "auto" or key.value not in given
+        ]
+        first.value = kept + body.value
+    root.value = [
+        (name, body) for name, body in root.value if name.value != section or body is first
+    ]
+
+
+class _Refused(MarkedYAMLError):
     """A validation error whose text quotes no value from the file."""
 
 
-def _refuse(problem: str, mark: Any) -> _Refused:
+def _refuse(problem: str, mark: StreamMark) -> _Refused:
     return _Refused(problem=problem, problem_mark=mark)
 
 
-def _where(error: yaml.MarkedYAMLError) -> str:
+def _where(error: MarkedYAMLError) -> str:
     mark = error.problem_mark
     place = f"line {mark.line + 1}, column {mark.column + 1}: " if mark else ""
     return f"{place}{error.problem if isinstance(error, _Refused) else 'is not valid YAML'}"

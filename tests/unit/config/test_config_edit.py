@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from node.config.edit import with_keys
+from node.config.edit import edit_file, edited, with_keys
 from node.config.load import ConfigError, load_config
 from node.config.yaml_file import YamlProblem, parse_yaml_map
 from storage.errors import Conflict
@@ -19,6 +19,9 @@ VALUES = {"listen": "[::]:3851", "name": 'Zoë\'s "laptop": #1'}
     "text",
     [
         "# kept",
+        '{"version": 1}  # kept',
+        "{gossip: null}  # kept",
+        "gossip: null  # kept",
         "# kept\nversion: 1\n# gossip:\n#   listen: x\n",
         "gossip:  # kept\n    kappa: 5\nversion: 1\n",
         "gossip: {kappa: 5}  # kept\n",
@@ -43,9 +46,37 @@ def test_a_new_key_leaves_a_comment_with_the_key_that_it_describes(tmp_path: Pat
 
 
 def test_a_layout_that_cannot_be_extended_is_left_to_the_user(tmp_path: Path) -> None:
-    (tmp_path / "agent.yaml").write_text('{"version": 1}')
+    (tmp_path / "agent.yaml").write_text("version: 1\n...\n")
     with pytest.raises(Conflict, match=r"set gossip\.listen and gossip\.name"):
         with_keys(tmp_path / "agent.yaml", "gossip", VALUES)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("a:\n  b: 1  # old\n  # about c\n  c: 2\n", "a:\n  # b: 1  # old\n  # about c\n  c: 2\n"),
+        (
+            "a:\n  b:\n    - x: 1\n\n# about c\nc: 2\n",
+            "a:\n  # b:\n  #   - x: 1\n\n# about c\nc: 2\n",
+        ),
+        ("a:\n  b: |\n    text\n  c: 2\n", "a:\n  # b: |\n  #   text\n  c: 2\n"),
+        ("a:\n  b:\n  c: 2\n", "a:\n  # b:\n  c: 2\n"),
+        ("a: {b: [1, 2], c: 2}\n", "a: {c: 2}\n"),
+        ("a: {b: 1}\n", "a: {}\n"),
+    ],
+)
+def test_a_key_is_removed_and_comments_stay(tmp_path: Path, text: str, expected: str) -> None:
+    (tmp_path / "agent.yaml").write_text(text)
+    assert edited(tmp_path / "agent.yaml", {}, ["a.b"]).decode() == expected
+
+
+def test_a_linked_file_is_changed_at_its_target(tmp_path: Path) -> None:
+    target = tmp_path / "shared.yaml"
+    target.write_text("version: 1\n")
+    (tmp_path / "agent.yaml").symlink_to(target)
+    edit_file(tmp_path / "agent.yaml", {"gossip.limits.relayed_links": 0})
+    assert (tmp_path / "agent.yaml").is_symlink()
+    assert target.read_text() == "version: 1\n\ngossip:\n  limits:\n    relayed_links: 0\n"
 
 
 def test_a_section_that_a_script_appended_adds_to_the_first(tmp_path: Path) -> None:

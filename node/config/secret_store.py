@@ -8,12 +8,9 @@ secret and never backed up. The file is JSON; each value is encrypted with ChaCh
 
 from __future__ import annotations
 
-import fcntl
-import os
 import re
 import secrets
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
@@ -22,7 +19,7 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
-from storage.durable_files import write_file
+from storage.durable_files import locked_folder, write_file
 from storage.errors import InvalidInput, MnemeshError, NotFound
 
 FORMAT: Final = 1
@@ -74,7 +71,7 @@ class SecretStore:
             )
         if not 0 < len(value) <= MAX_VALUE:
             raise InvalidInput(f"a secret must be 1 to {MAX_VALUE} bytes long")
-        with self._locked():
+        with locked_folder(self._folder):
             known = self._read()
             if name not in known and len(known) >= MAX_SECRETS:
                 raise InvalidInput(f"the limit of {MAX_SECRETS} secrets has been reached")
@@ -101,7 +98,7 @@ class SecretStore:
 
     def remove(self, name: str) -> None:
         """Delete a secret; needs no key. Raises NotFound."""
-        with self._locked():
+        with locked_folder(self._folder):
             known = self._read()
             if known.pop(name, None) is None:
                 raise NotFound("there is no secret with this name")
@@ -158,15 +155,6 @@ class SecretStore:
     def _write(self, entries: dict[str, Secret]) -> None:
         text = msgspec.json.encode(SecretFile(FORMAT, entries))
         write_file(self._file, msgspec.json.format(text, indent=1) + b"\n")
-
-    @contextmanager
-    def _locked(self) -> Iterator[None]:
-        folder = os.open(self._folder, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            fcntl.flock(folder, fcntl.LOCK_EX)
-            yield
-        finally:
-            os.close(folder)
 
 
 def with_secret(environ: Mapping[str, str], name: str | None, folder: Path) -> Mapping[str, str]:

@@ -18,6 +18,7 @@ from typing import Any, Final
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 import asyncpg
+from tenacity import AsyncRetrying, retry_if_exception, stop_after_delay, wait_fixed
 
 from storage.errors import StartRefused
 from storage.postgres.database_errors import DRIVER_ERRORS, STATEMENT_LOST, DatabaseUnavailable
@@ -31,6 +32,7 @@ Target = str | Mapping[str, Any]
 Accept = Callable[[asyncpg.Connection], Awaitable[bool]]
 """Decides whether a new connection has reached the right server."""
 
+CONNECT_PAUSE_S = 0.1
 DEFAULT_PORT: Final = 5432
 SILENCE_S: Final = 5
 """Seconds without a TCP response from the server's host after which its connections are closed."""
@@ -293,16 +295,22 @@ async def connect(target: Target, settings: DatabaseSettings) -> asyncpg.Connect
     Raises StartRefused, also behind a pooler that shares a server session between clients. The
     message is one line and contains no password.
     """
-    clock = asyncio.get_running_loop()
-    deadline = clock.time() + settings.connect_retry_s
-    while True:
-        try:
-            return await _dedicated_session(target, settings)
-        except NotConnected as error:
-            refusal, is_over = error.reason, not error.is_transient or clock.time() >= deadline
-        if is_over:
-            raise DatabaseUnreachable(f"the database cannot be used: {refusal}")
-        await asyncio.sleep(0.1)
+    retrying = AsyncRetrying(
+        retry=retry_if_exception(_is_transient),
+        stop=stop_after_delay(settings.connect_retry_s),
+        wait=wait_fixed(CONNECT_PAUSE_S),
+        reraise=True,
+    )
+    try:
+        return await retrying(_dedicated_session, target, settings)
+    except NotConnected as error:
+        refusal = error.reason
+    # Raised outside of `except`, so that it carries no earlier error, which may name a password.
+    raise DatabaseUnreachable(f"the database cannot be used: {refusal}")
+
+
+def _is_transient(error: BaseException) -> bool:
+    return isinstance(error, NotConnected) and error.is_transient
 
 
 async def _dedicated_session(target: Target, settings: DatabaseSettings) -> asyncpg.Connection:

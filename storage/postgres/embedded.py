@@ -26,6 +26,7 @@ from typing import IO, Any
 
 import psutil
 import trio
+from filelock import FileLock, Timeout
 
 from storage.errors import StartRefused, Unavailable
 from storage.postgres.data_folder import (
@@ -309,16 +310,14 @@ def _reload(data_dir: Path) -> None:
 @contextmanager
 def _exclusive(data_dir: Path) -> Iterator[None]:
     """Hold the lock of the data folder; the kernel releases it when this process ends."""
-    lock = data_dir.with_name(f"{data_dir.name}.lock")
-    fd = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
+    file = data_dir.with_name(f"{data_dir.name}.lock")
+    lock = FileLock(file, mode=0o600, thread_local=False)  # another thread may release it
     try:
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise StartRefused(f"another process is using the database in {data_dir}") from None
+        held = lock.acquire(blocking=False)
+    except Timeout:
+        raise StartRefused(f"another process is using the database in {data_dir}") from None
+    with held:
         yield
-    finally:
-        os.close(fd)
 
 
 def running_socket_dir(data_dir: Path) -> Path:

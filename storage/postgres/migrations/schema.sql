@@ -809,27 +809,6 @@ CREATE FUNCTION public.memory_announced(m public.live_rows, project bytea, now t
        AND (m.expires_at IS NULL OR m.expires_at > now) AND is_general(m.user_id)
 $$;
 
-CREATE FUNCTION public.memory_passes(m public.live_rows, of_agents bytea[], of_projects bytea[], of_kinds text[], of_types text[], with_tags text[], by_who text[], since timestamp with time zone, until timestamp with time zone, importance_min real, is_pinned boolean, of_visibility text, of_label text, of_source_type text, of_source_id text, of_sequence text, of_metadata jsonb) RETURNS boolean
-    LANGUAGE sql STABLE
-    AS $$
-    SELECT (of_agents IS NULL OR m.agent_id = ANY (of_agents))
-       AND (of_projects IS NULL OR m.project_id = ANY (of_projects))
-       AND (of_kinds IS NULL OR m.kind = ANY (of_kinds))
-       AND (of_types IS NULL OR m.type = ANY (of_types))
-       AND (with_tags IS NULL OR m.tags @> with_tags)
-       AND (by_who IS NULL OR m.who = ANY (by_who))
-       AND (since IS NULL OR m.created_at >= since)
-       AND (until IS NULL OR m.created_at < until)
-       AND (importance_min IS NULL OR m.importance >= importance_min)
-       AND (is_pinned IS NULL OR m.pinned = is_pinned)
-       AND (of_visibility IS NULL OR m.visibility = of_visibility)
-       AND (of_label IS NULL OR m.scope_label = of_label)
-       AND (of_source_type IS NULL OR m.source_type = of_source_type)
-       AND (of_source_id IS NULL OR m.source_id = of_source_id)
-       AND (of_sequence IS NULL OR m.sequence = of_sequence)
-       AND metadata_passes(m.metadata, of_metadata)
-$$;
-
 CREATE FUNCTION public.memory_shared(m public.live_rows, project bytea, now timestamp with time zone) RETURNS boolean
     LANGUAGE sql STABLE
     AS $$

@@ -1,4 +1,4 @@
--- For `storage/signers/agent_ids.py`, which gives the agents of an earlier version new ids, once.
+-- For `node/upgrade/agent_ids.py`, which gives the agents of an earlier version new ids, once.
 
 -- name: delete_foreign_vectors
 -- Delete the vectors of memories that other nodes wrote.

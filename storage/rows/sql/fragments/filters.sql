@@ -2,8 +2,6 @@
 --
 -- `storage.filters.arguments` gives one parameter for each field of `Filters`. An unused filter is
 -- NULL, so a custom plan drops its condition and can use the indexes of the others.
---
--- The schema's function `memory_passes` is only for earlier releases that run on the same database.
 (
     (:filter_agents::bytea[] IS NULL OR m.agent_id = ANY (:filter_agents))
     AND (:filter_projects::bytea[] IS NULL OR m.project_id = ANY (:filter_projects))

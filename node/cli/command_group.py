@@ -191,9 +191,10 @@ def no_workspace(workspace: Workspace) -> str:
 
 def read_config(workspace: Workspace) -> Config:
     """The settings of agent.yaml and the environment. Raises ConfigError."""
-    from node.config.load import load_config  # imports pydantic, which most commands do without
+    # This imports pydantic, which most commands do without.
+    from node.upgrade.settings import load_upgraded_config
 
-    return load_config(workspace.root, os.environ).config
+    return load_upgraded_config(workspace, os.environ).config
 
 
 def require_terminal(exit_code: int = ERROR) -> None:

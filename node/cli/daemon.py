@@ -32,10 +32,11 @@ from node.cli.command_help import Command
 from node.cli.model_choice import create_with_model
 from node.cli.output_file import new_file
 from node.cli.terminal import print_json, print_pairs, safe
+from node.config.new_file import DEFAULT_PORT, new_file_text
 from node.process.workspace import Workspace
 from storage.errors import is_disk_full
 
-PORT: Final = 3850
+PORT: Final = DEFAULT_PORT
 STOP_S: Final = 30
 LOCK_S: Final = 10
 """A starting node locks its workspace within this time, unless it has failed."""
@@ -48,50 +49,6 @@ NOT_FOR_HOOKS: Final = (
 )
 """With one of these variables set, a hook must not restart the node: a service manager runs it, or
 it needs a setting that the hook's environment would lack."""
-CONFIG: Final = """\
-# All keys are optional. `mnemesh reload` applies changes.
-version: 1
-schema: mnemesh/v1
-
-network:
-  port: {port}
-
-gossip:
-  # Up to this many copies per project, this node keeps every memory that members share.
-  keep_all: 20000
-  # This many other members get each memory that this node shares, even if they do not want it.
-  min_copies: 2
-  # Both also cover the memories of end users that were stored as `global`.
-  keep_users: true
-  # What one peer may send in a second.
-  limits:
-    peer_bytes_per_s: 8388608
-    tombstones_per_s: 5000
-  # Address that peers connect to. Without it, this node only makes outgoing connections.
-  # listen: 0.0.0.0:3851
-  # advertise: host.example:3851
-
-search:
-  # A recall also asks other members of its project when this node does not keep everything.
-  reach: project
-  # The HNSW graph serves, unless the node measures that it is too inaccurate or too slow.
-  index: prefer_graph
-
-auth:
-  mode: local
-
-# Memories that were not recalled for this long leave RAM. Recalls still find them.
-eviction:
-  idle: 7d
-
-erasure:
-  # Erased bytes leave the database files at a quiet moment within a day. A database of more than
-  # 512 MiB needs a daily window in UTC instead, such as 02:00-04:00.
-  physical: auto
-  # Certificates state that the node has made no backups until you run `mnemesh backup`. If you
-  # back up this folder in any way, say how long you keep the backups, such as 30d.
-  backup_window: auto
-"""
 
 
 @click.command(cls=Command)
@@ -179,7 +136,7 @@ def create_workspace(workspace: Workspace, port: int) -> None:
     with locked_folder(workspace.root):
         if not config.exists():
             with new_file(config, force=False) as file:
-                file.write(CONFIG.format(port=port).encode())
+                file.write(new_file_text(port).encode())
         make_identity_files(workspace)
 
 

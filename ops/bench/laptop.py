@@ -101,7 +101,7 @@ def _node(workspace: Path, checkout: Path) -> Node:
     node.command("init", "--port", "0").check_returncode()
     if not node.name.startswith("A"):
         text = (workspace / "agent.yaml").read_text(encoding="utf-8")
-        node.write_raw(text.replace("# listen: 0.0.0.0:3851", f"listen: {node.address}"))
+        node.write_raw(f"{text}gossip:\n  listen: {node.address}\n")
     return node
 
 

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 
-import yaml
-
-from node.cli.daemon import CONFIG
 from ops.bench.bench_node import start
 from ops.mesh.mesh_run import OWN_AGENT, PROJECT
 from ops.mesh.nodes import Node, free_port
@@ -15,7 +13,8 @@ from ops.mesh.setup import join
 
 def new_node(root: Path, name: str) -> Node:
     """Only the one named `server` listens."""
-    config, port = yaml.safe_load(CONFIG.format(port=0)), free_port()
+    port = free_port()
+    config: dict[str, Any] = {"network": {"port": 0}, "gossip": {}}
     if name == "server":
         config["gossip"]["listen"] = f"127.0.0.1:{port}"
     node = Node(name, root / name, root / f"{name}.log", port, config)

@@ -63,10 +63,11 @@ def compile_kernels(checkout: Path, python: str = sys.executable) -> None:
 def settings(gossip_port: int, ceiling: int, *, tuned: bool = True) -> dict[str, Any]:
     """Configuration of a node on loopback addresses, with high limits on requests.
 
-    `tuned` adds a fixed threshold, repair every 5 s and high limits on peers; without it gossip
-    runs on its defaults.
+    The node takes only the copies that it wants, asks other nodes and rewrites its files only when
+    told to, and promises nothing about backups. `tuned` adds a fixed threshold, repair every 5 s
+    and high limits on peers.
     """
-    gossip: dict[str, Any] = {"listen": f"127.0.0.1:{gossip_port}"}
+    gossip: dict[str, Any] = {"listen": f"127.0.0.1:{gossip_port}", "keep_all": 0, "min_copies": 0}
     if tuned:
         limits = {"peer_bytes_per_s": 1 << 30, "repair_per_min": 6_000, "tombstones_per_s": 100_000}
         gossip |= {"tau": 0.40, "repair": {"period_s": 5.0}, "limits": limits}
@@ -80,6 +81,8 @@ def settings(gossip_port: int, ceiling: int, *, tuned: bool = True) -> dict[str,
             },
         },
         "eviction": {"ceiling": ceiling},
+        "erasure": {"physical": "manual", "backup_window": None},
+        "search": {"reach": "local"},
         "gossip": gossip,
     }
 

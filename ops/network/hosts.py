@@ -115,8 +115,8 @@ class Host:
         self.configure()
         file = self.workspace / "agent.yaml"
         config = yaml.safe_load(file.read_text(encoding="utf-8"))
-        for section, key in (("gossip", "keep_all"), ("gossip", "min_copies"), ("search", "reach")):
-            config.get(section, {}).pop(key, None)
+        config.setdefault("gossip", {}).update(keep_all=0, min_copies=0)
+        config.setdefault("search", {}).update(reach="local")
         file.write_text(yaml.safe_dump(config), encoding="utf-8")
 
     def listen(self) -> None:

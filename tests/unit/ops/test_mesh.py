@@ -81,8 +81,12 @@ def test_the_configuration_of_a_run_is_valid() -> None:
     assert loaded.config.network.port == 0
 
 
-def test_a_mesh_run_leaves_gossip_on_its_defaults() -> None:
-    assert settings(4000, 700, tuned=False)["gossip"] == {"listen": "127.0.0.1:4000"}
+def test_a_mesh_run_selects_by_interest_with_the_other_defaults_of_gossip() -> None:
+    assert settings(4000, 700, tuned=False)["gossip"] == {
+        "listen": "127.0.0.1:4000",
+        "keep_all": 0,
+        "min_copies": 0,
+    }
 
 
 @pytest.mark.parametrize("built_in", [True, False])

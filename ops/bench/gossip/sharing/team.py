@@ -148,10 +148,10 @@ class Team:
         if created.returncode:
             raise NodeFailed(f"node {name} has no workspace: {created.stderr.strip()}")
         node.config = yaml.safe_load((node.workspace / "agent.yaml").read_text("utf-8"))
-        gossip = node.config["gossip"]
+        gossip = node.config.setdefault("gossip", {})
         gossip["listen"] = f"{HOST}:{listening_port}"
         gossip["advertise"] = node.address
-        gossip["keep_all"] = max(gossip["keep_all"], self.capacity)
+        gossip["keep_all"] = max(GossipSettings().keep_all, self.capacity)
         node.write_config()
         self.stack.callback(node.stop)
         self.nodes.append(node)

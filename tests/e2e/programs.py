@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -30,10 +29,10 @@ def programs(*names: str, kind: type[Node] = WarmNode) -> Iterator[list[Node]]:
             prepared_cluster.initialise(node.workspace)
             file = node.workspace / "agent.yaml"
             text = file.read_text(encoding="utf-8")
-            if len(nodes) > 1:  # these meshes select by interest, and ask only when told to
-                text = re.sub(r"(keep_all|min_copies): \d+", r"\1: 0", text)
-                text = text.replace("reach: project", "reach: local")
             gossip = f"gossip:\n  listen: {node.address}\n  repair: {{period_s: 2}}\n"
+            if len(nodes) > 1:  # these meshes select by interest, and ask only when told to
+                text += "search: {reach: local}\n"
+                gossip += "  keep_all: 0\n  min_copies: 0\n"
             file.write_text(f"{text}\n{gossip}", encoding="utf-8")
         yield nodes
     finally:

@@ -61,6 +61,9 @@ from tests.support.postgres import SETTINGS, WarmDatabase, WarmDatabases, drop_d
 PREFIX = "mnemesh_gossip_"
 FAST = GossipSettings(
     tau=0.4,
+    keep_all=0,  # these nodes select by interest, unless a test says otherwise
+    min_copies=0,
+    keep_users=False,
     listen="127.0.0.1:0",
     repair=RepairSettings(period_s=0.4),
     outbox=OutboxSettings(retry_min_s=0.2, retry_max_s=0.5),

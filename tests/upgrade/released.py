@@ -43,7 +43,7 @@ class Released(Caller):
     def reload(self, **sections: dict[str, Any]) -> None:
         """Set some keys of these sections in the running node, and keep their other keys."""
         written = yaml.safe_load((self.workspace / "agent.yaml").read_text())
-        self.configure(**{name: written[name] | keys for name, keys in sections.items()})
+        self.configure(**{name: written.get(name, {}) | keys for name, keys in sections.items()})
         self.post("/api/reload")
 
     def start(self) -> None:

@@ -35,7 +35,7 @@ def create_node(server, folder, name):
     node = Node(name, folder / name, folder / f"{name}.log", 0, {})
     assert node.command("init", "--port", "0").returncode == 0
     node.config = yaml.safe_load((node.workspace / "agent.yaml").read_text("utf-8"))
-    node.config["gossip"]["listen"] = f"127.0.0.1:{free_port()}"
+    node.config.setdefault("gossip", {})["listen"] = f"127.0.0.1:{free_port()}"
     node.config |= yaml.safe_load(code("yaml"))
     node.config["agent_port"] = {"listen": f"127.0.0.1:{free_port()}"}
     dsn = f"postgresql://mnemesh_{name}@{server.address}/mnemesh_{name}"

@@ -39,7 +39,7 @@ def test_a_run_on_two_nodes_is_one_conversation(folder, keeps_all):
         if not keeps_all:
             for name, node in (("here", here), ("there", there)):
                 file = folder / name / "agent.yaml"
-                text = re.sub(r"(keep_all|min_copies): \d+", r"\1: 0", file.read_text("utf-8"))
+                text = file.read_text("utf-8") + "gossip: {keep_all: 0, min_copies: 0}\n"
                 file.write_text(text, "utf-8")
                 assert node.api.reload().status == "applied"
         launch = here.project("launch")

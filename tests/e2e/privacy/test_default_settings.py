@@ -145,7 +145,7 @@ def two_nodes(running, keep_all=None):
     for node in nodes:
         if keep_all is not None:
             settings = node.workspace / "agent.yaml"
-            node.write_raw(re.sub(r"keep_all: \d+", f"keep_all: {keep_all}", settings.read_text()))
+            node.write_raw(f"{settings.read_text()}  keep_all: {keep_all}\n")
         node.start()
     say(shop, "project", "create", "team", "--share")
     ticket = say(shop, "invite", "team", "--listen", shop.address)

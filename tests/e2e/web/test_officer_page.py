@@ -31,7 +31,7 @@ def mesh() -> Iterator[list[Node]]:
         for node in nodes:
             text = (node.workspace / "agent.yaml").read_text("utf-8")
             if node is home:
-                text = text.replace("physical: auto", "physical: manual")
+                text = f"erasure: {{physical: manual}}\n{text}"
             node.write_raw(f"{text}  name: {node.name}\n")
         home.start()
         say(home, "project", "create", PROJECT)

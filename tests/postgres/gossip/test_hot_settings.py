@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
-from dataclasses import fields, is_dataclass, replace
+from dataclasses import is_dataclass, replace
 from typing import Any
 
 import pytest
 
 from gossip.gossip_context import GossipContext
-from gossip.settings import GossipSettings, RepairSettings
+from gossip.settings import HOT, GossipSettings, RepairSettings
 from tests.support.memory import World
 from tests.support.mesh import SLOW_REPAIR, Town, until
 
@@ -21,16 +22,23 @@ PEER, AGENT = b"p" * 16, b"a" * 16
 def another(settings: Any) -> Any:
     """The same section with another value for each hot key."""
     values: dict[str, Any] = {}
-    for each in fields(settings):
-        value = getattr(settings, each.name)
+    for name, declared in settings.__pydantic_fields__.items():
+        value = getattr(settings, name)
         if is_dataclass(value):
-            values[each.name] = another(value) if each.metadata["hot"] else value
-        elif each.metadata["hot"]:
-            step = 1 if each.type == "int" else 0.1
-            high = each.metadata["high"]
-            up = value is None or high is None or value + step <= high
-            values[each.name] = 0.5 if value is None else value + (step if up else -step)
+            values[name] = another(value)
+        elif HOT in declared.metadata:
+            highs = [bound.le for bound in declared.metadata if hasattr(bound, "le")]
+            values[name] = another_value(value, min(highs, default=math.inf))
     return replace(settings, **values)
+
+
+def another_value(value: float | None, highest: float) -> float:
+    if value is None:
+        return 0.5
+    if isinstance(value, bool):
+        return not value
+    step = 1 if isinstance(value, int) else 0.1
+    return value + step if value + step <= highest else value - step
 
 
 def held(mesh: GossipContext) -> list[GossipSettings | object]:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from node.workers import statement_scan
+from node.upgrade import statement_scan
 from tests.support.contexts import DAYS, pad, profile, say, sections, text
 from tests.support.memory_calls import post
-from tests.support.services import Edge, edge
+from tests.support.services import Edge, edge, upgrade_context
 from tests.support.sessions import append
 
 __all__ = ["edge"]
@@ -125,7 +125,7 @@ async def test_a_vital_answer_outlasts_the_newest_memories(edge: Edge, monkeypat
     await say(edge, DAYS[0], "hello", "Any allergies?", "Yes, prawns.", "Noted.")
     await pad(edge, "long")
     await edge.world.change("UPDATE memories SET standing = NULL")  # as 0.4 stored them
-    await statement_scan.scan(edge.services.db)
+    await statement_scan.scan(upgrade_context(edge.services))
     residency = edge.services.index.residency
     for place in ("resident", "question cold", "cold", "only in rows"):
         assert await profile(edge) == ["Any allergies? → Yes, prawns."], place

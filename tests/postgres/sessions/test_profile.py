@@ -10,13 +10,13 @@ import trio
 
 from erasure import driver
 from mnemesh.client import filters
-from node.workers import statement_scan
+from node.upgrade import statement_scan
 from tests.support.commands import done, run
 from tests.support.contexts import profile, say, sections
 from tests.support.mcp_calls import tool
 from tests.support.memory_calls import post
 from tests.support.port import Port, port
-from tests.support.services import Edge, edge, served
+from tests.support.services import Edge, edge, served, upgrade_context
 
 __all__ = ["edge", "port", "served"]
 
@@ -66,7 +66,7 @@ async def test_a_profile_follows_its_memories(edge: Edge) -> None:
 
     await edge.world.change("UPDATE memories SET standing = NULL")  # as 0.3 stored them
     assert await profile(edge) == [*first, "My shoe size is 41 now"]
-    await statement_scan.scan(edge.services.db)
+    await statement_scan.scan(upgrade_context(edge.services))
     await post(edge, "memory/modify", id=long, content="I prefer cotton", user_id="ann")
     await post(edge, "memory/forget", id=new, user_id="ann")
     assert await profile(edge) == ["My shoe size is 40", "I prefer cotton"]

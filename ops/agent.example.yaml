@@ -64,8 +64,8 @@ eviction:                           # [hot] Eviction removes memories from RAM. 
                                     # still find them.
   ceiling: 1000000                  # The node keeps at most this many memories in RAM (1 to 100000000), or as many as
                                     # fit in a size such as 4GiB. A memory takes 2.5 KB at 256 dimensions.
-  idle: null                        # A memory leaves RAM when it has not been recalled for this long; null turns that
-                                    # off. `mnemesh init` writes 7d. The key is also named `cell_idle_eviction`.
+  idle: 7d                          # A memory leaves RAM when it has not been recalled for this long; null turns that
+                                    # off. The key is also named `cell_idle_eviction`.
 
 gossip:                             # A new memory is forwarded from peer to peer, which is called a walk. Each copy is
                                     # paid from the walk's budget of energy, which limits the number of copies.
@@ -89,13 +89,12 @@ gossip:                             # A new memory is forwarded from peer to pee
                                     # skips them (0 to 32).
   hop_max: 64                       # [hot] A copy travels at most this many hops from its origin (1 to 64).
   ttl_s: 3600                       # [hot] A walk ends after this many seconds (1 to 86400).
-  keep_all: 0                       # [hot] The node keeps every shared memory of a project until it has this many
-                                    # copies, and then takes only those that match its interests. `mnemesh init` writes
-                                    # 20000.
-  keep_users: false                 # [hot] If true, `gossip.keep_all` and `gossip.min_copies` also cover the memories
-                                    # of end users that were stored as `global`. `mnemesh init` writes true.
-  min_copies: 0                     # [hot] The node gives each memory that it shares to this many peers, even if they
-                                    # do not want it (0 to 8). `mnemesh init` writes 2.
+  keep_all: 20000                   # [hot] The node keeps every shared memory of a project until it has this many
+                                    # copies, and then takes only those that match its interests.
+  keep_users: true                  # [hot] If true, `gossip.keep_all` and `gossip.min_copies` also cover the memories
+                                    # of end users that were stored as `global`.
+  min_copies: 2                     # [hot] The node gives each memory that it shares to this many peers, even if they
+                                    # do not want it (0 to 8).
   tau: null                         # [hot] The node wants a memory whose cosine similarity to its interests reaches
                                     # this value (-1 to 1). With null or `auto`, each interest gets a threshold that is
                                     # measured on its project's texts.
@@ -128,13 +127,13 @@ gossip:                             # A new memory is forwarded from peer to pee
   limits:                           # [hot] Traffic above one of the `limits` is delayed or refused.
     peer_diffs_per_s: 5000          # One peer may send this many copies per second.
     peer_diffs_burst: 5000          # One peer may send this many copies in a burst.
-    peer_bytes_per_s: 1048576       # One peer may send this many bytes per second (at least 65536).
+    peer_bytes_per_s: 8388608       # One peer may send this many bytes per second (at least 65536).
     agent_diffs_per_s: 5000         # One agent of this node may announce this many memories per second.
     agent_energy_per_min: 20000000  # The walks of one agent of this node may spend this many units of energy per
                                     # minute.
     profiles_per_min: 12            # One peer may send this many interest profiles per minute for each project.
     repair_per_min: 30              # One peer may ask for missed memories this many times per minute for each project.
-    tombstones_per_s: 200           # One peer may push this many deletions per second. Further ones are delayed, but
+    tombstones_per_s: 5000          # One peer may push this many deletions per second. Further ones are delayed, but
                                     # never refused.
     relayed_links: 512              # The node relays up to this many links between other members, so 0 turns relaying
                                     # off.
@@ -157,13 +156,11 @@ erasure:                            # An erasure deletes data on every node and 
                                     # (`overwrite`) or builds the graph anew (`rebuild`).
   k_min: 5                          # [hot] A cluster summary covers at least this many memories (2 to 100), so that it
                                     # does not reveal a single one.
-  backup_window: null               # [hot] You declare that your backups are kept for this long (0d to 10y), and
+  backup_window: auto               # [hot] You declare that your backups are kept for this long (0d to 10y), and
                                     # certificates say so. With null, they promise nothing about backups. With `auto`,
                                     # they state that the node has made none, until `mnemesh backup` first runs.
-                                    # `mnemesh init` writes `auto`.
-  physical: manual                  # [hot] The node rewrites its database files after an erasure on command (`manual`),
+  physical: auto                    # [hot] The node rewrites its database files after an erasure on command (`manual`),
                                     # at a quiet moment (`auto`), or in a daily window in UTC such as 02:00-04:00.
-                                    # `mnemesh init` writes `auto`.
   max_offline: 30d                  # [hot] When an erasure closes without the answer of a peer, its evidence gives that
                                     # peer this much more time (at least 1d). The node never revokes the peer by itself.
   due: 30d                          # [hot] An erasure is due within this time (1d to 90d), or with the answer to its
@@ -272,12 +269,12 @@ search:                             # [hot] These keys decide where a recall sea
                                     # becomes 0.3 if you set `search.alpha`.
   graph_weight: 0.3                 # The importance of a claim has this weight in its score (0 to 1). With 0, recalls
                                     # do not walk the knowledge graph.
-  reach: local                      # By default, a recall asks other nodes never (`local`), always (`mesh`), when its
+  reach: project                    # By default, a recall asks other nodes never (`local`), always (`mesh`), when its
                                     # local results are weak (`auto`), or when this node does not keep every shared
-                                    # memory (`project`). `mnemesh init` writes `project`.
-  index: auto                       # The node searches the vectors in RAM with HNSW (`graph`), by a scan (`scan`), with
+                                    # memory (`project`).
+  index: prefer_graph               # The node searches the vectors in RAM with HNSW (`graph`), by a scan (`scan`), with
                                     # the faster of the two (`auto`), or with HNSW unless that fails a trial of its
-                                    # accuracy and speed (`prefer_graph`). `mnemesh init` writes `prefer_graph`.
+                                    # accuracy and speed (`prefer_graph`).
   weights: {}                       # These weights replace the defaults of the ranking signals that they name, as in
                                     # `{recency: 0}`.
 

@@ -5,7 +5,6 @@ The journal in it is replayed with the log of deletions; see `failover.open_fail
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import hmac
 import logging
@@ -17,10 +16,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import trio
+from filelock import FileLock, Timeout
 
 from erasure import backup_keys, ledger_check
 from node.config.load import Config
 from node.process.workspace import Workspace
+from node.upgrade.old_data import UNMARKED_SCHEMA
 from storage.backups import binding
 from storage.backups.keyring import Keyring, KeyringRefused, create_keyring, open_keyring
 from storage.identity.keyring import KeyStore
@@ -33,8 +34,6 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 UPKEEP_S: Final = 60.0
-UNMARKED_SCHEMA: Final = 62
-"""The schema of 0.3, the last release whose backups left no trace in the workspace."""
 _GIVE_UP: Final = "if it is lost or no longer wanted, set backup.keyring to none"
 _TAG_LABEL: Final = b"mnemesh/backup/user-tags/v1"
 
@@ -99,7 +98,6 @@ async def open_for_node(
 ) -> AsyncIterator[Keyring | None]:
     """The keyring of the active node, with the ledger brought up to it. Raises KeyringRefused."""
     path = await check_setting(workspace, config, db)
-    await _mark_unrecorded_backups(workspace, db)
     if path is None:
         if config.backup.keyring is not None:
             await db.transact(binding.give_up)
@@ -146,15 +144,6 @@ def note_token_secret(workspace: Workspace, keyring: Keyring) -> None:
         keyring.set_token_mark(mark)
 
 
-async def _mark_unrecorded_backups(workspace: Workspace, db: Database) -> None:
-    """Assume that an earlier release made a backup just before the upgrade."""
-    if not workspace.backed_up.exists() and (
-        upgraded_at := await db.read(node_state.migrated_from, UNMARKED_SCHEMA)
-    ):
-        workspace.backed_up.touch(0o600)
-        os.utime(workspace.backed_up, (upgraded_at.timestamp(),) * 2)
-
-
 def _exists(path: Path) -> bool:
     """A broken link counts, so that no new keyring is made in place of an unmounted one."""
     return os.path.lexists(path)
@@ -163,20 +152,18 @@ def _exists(path: Path) -> bool:
 @contextmanager
 def _exclusive(path: Path) -> Iterator[None]:
     """Keep a restored copy of the node from writing to the keyring while the original runs."""
+    lock = FileLock(f"{path}.lock", mode=0o600)
     try:
-        handle = os.open(f"{path}.lock", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+        path.parent.stat()  # the lock would create the folder of a volume that is not mounted
+        held = lock.acquire(blocking=False)
+    except Timeout:
+        raise KeyringRefused(
+            f"another node is running with the keyring {path}: stop it, or give this node a "
+            "copy of the keyring if it is only a test of a restore"
+        ) from None
     except OSError as error:
         raise KeyringRefused(
             f"backup.keyring: cannot write to {path.parent}: {error.strerror}"
         ) from error
-    try:
-        try:
-            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise KeyringRefused(
-                f"another node is running with the keyring {path}: stop it, or give this node a "
-                "copy of the keyring if it is only a test of a restore"
-            ) from None
+    with held:
         yield
-    finally:
-        os.close(handle)

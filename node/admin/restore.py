@@ -27,7 +27,6 @@ from erasure import driver, journal, ledger_check, ledger_copies, notices
 from erasure.erasure_context import State, reached
 from erasure.log_entries import LedgerKind
 from gossip import service
-from gossip.wire.hello import KEEPS_LEDGERS
 from mnemesh.versions import is_older
 from node.access.tokens import SECRET_BYTES
 from node.admin import keyring_start, went_back
@@ -44,10 +43,11 @@ from node.admin.backup import (
     read_backup,
 )
 from node.admin.encrypted_backup import SEALED_FILES, SEALED_TABLES, restore_files
-from node.config.edit import with_keys
+from node.config.edit import edit_file
 from node.config.load import Config, load_config
 from node.process.workspace import Workspace
 from node.services import Services
+from node.upgrade.settings import load_upgraded_config
 from node.workers import retention
 from node.workers.settings import retention_settings
 from storage.backups import binding
@@ -173,12 +173,19 @@ async def _restore_state(tx: Tx, copied: int, leaf: bytes) -> RestoreState:
         repeated=tuple(RepeatedErasure(*each) for each in await erasures.repeated(tx)),
         lost=tuple(erasure_id for erasure_id, *_ in await erasures.lost(tx)),
         replays=await node_state.get(tx, node_state.UNREPLAYED) is not None,
-        unknown=None if unknown is None else "private" if unknown else "all",
+        unknown=_unknown_deletions(unknown),
         known_until=None if until is None else datetime.fromisoformat(until.decode()),
         outdated=tuple(map(id_text, await revisions.outdated(tx))),
         in_step=is_compared and not waits and not has_gone_back,
         went_back=has_gone_back,
     )
+
+
+def _unknown_deletions(stored: bytes | None) -> Literal["all", "private"] | None:
+    """The stored value is empty until peers have returned the shared deletions."""
+    if stored is None:
+        return None
+    return "private" if stored else "all"
 
 
 async def accept_unknown(db: Database) -> None:
@@ -383,15 +390,15 @@ async def _fetch_ledger(services: Services, stop: trio.Event) -> bool:
     deadline = 0.0
     while ctx.answered is not None and (awaited := keepers - ctx.answered):
         for peer in awaited - asked:
-            if (channel := members.channel(peer)) is None:
+            if members.channel(peer) is None:
                 members.want_link(peer)
-            elif KEEPS_LEDGERS in channel.hello.features:
+            else:
                 await ledger_copies.ask_back(ctx, peer)
                 asked.add(peer)
-            else:
-                keepers.remove(peer)
         head = await services.db.read_committed(ledger.head)
-        if size != (size := head.size if head else 0):
+        earlier_size = size
+        size = head.size if head else 0
+        if size != earlier_size:
             deadline = trio.current_time() + LEDGER_S
         if stop.is_set() or trio.current_time() >= deadline:
             break
@@ -420,10 +427,10 @@ def _restore_files(
 
 def _set_keyring(workspace: Workspace, path: Path | None, environ: Mapping[str, str]) -> None:
     """Make the configuration name the keyring of the restore, or none."""
-    loaded = load_config(workspace.root, environ)
+    loaded = load_upgraded_config(workspace, environ)
     if loaded.config.backup.keyring_path != path:
         file = loaded.source or workspace.root / "agent.yaml"
-        write_file(file, with_keys(file, "backup", {"keyring": str(path) if path else None}))
+        edit_file(file, {"backup.keyring": str(path) if path else None})
 
 
 @asynccontextmanager

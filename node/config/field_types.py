@@ -9,7 +9,7 @@ import ipaddress
 import math
 from contextlib import suppress
 from functools import lru_cache
-from typing import Annotated, Final, TypeAlias, TypeVar
+from typing import Annotated, TypeAlias
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationInfo
@@ -24,11 +24,6 @@ MINUTE_MS = 60_000
 HOUR_MS = 60 * MINUTE_MS
 DAY_MS = 24 * HOUR_MS
 YEAR_MS = 365 * DAY_MS
-
-T = TypeVar("T")
-HOT: Final = "hot"
-Hot: TypeAlias = Annotated[T, HOT]
-"""Marks a key, or a whole section, that a reload applies. All others need a restart."""
 
 
 class Section(BaseModel):

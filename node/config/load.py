@@ -6,19 +6,24 @@ each with its key and without its value, which can be a secret.
 
 from __future__ import annotations
 
+import copy
 import os
 from collections.abc import Mapping
-from dataclasses import MISSING, fields
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal, TypeVar, cast
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
-from pydantic import BeforeValidator, Field, InstanceOf, ValidationError, model_validator
+from pydantic import (
+    Field,
+    ValidationError,
+    ValidatorFunctionWrapHandler,
+    WrapValidator,
+    model_validator,
+)
 from pydantic_core import ErrorDetails, PydanticCustomError
 
-from gossip.settings import GossipSettings, membership_preset
-from node.config.field_types import Hot, Section, is_loopback, keyed
-from node.config.first_release import modernise
+from gossip.settings import GossipSettings, Hot
+from node.config.field_types import Section, is_loopback, keyed
 from node.config.other_names import rename
 from node.config.retention import RetentionSection
 from node.config.sections import (
@@ -61,8 +66,6 @@ ENVIRONMENT: Final = {
 }
 """Variables and the keys that they override."""
 
-T = TypeVar("T")
-
 
 class ConfigError(StartRefused):
     """The configuration is not valid."""
@@ -75,50 +78,10 @@ class ConfigError(StartRefused):
         self.problems = problems
 
 
-def compose(settings: type[T], raw: object, path: str) -> T:
-    """Build a settings dataclass from the map at `path`; nested dataclasses are nested maps.
-
-    Raises InvalidInput with the key for an unknown key, a wrong type, and a value that the class
-    refuses.
-    """
-    if not isinstance(raw, dict):
-        raise InvalidInput(f"{path}: expected a map")
-    known = {each.name: each for each in fields(settings)}  # type: ignore[arg-type]
-    values: dict[str, Any] = {}
-    for key, value in raw.items():
-        if key not in known:
-            raise InvalidInput(f"{path}.{key}: unknown key")
-        factory = known[key].default_factory
-        if hasattr(factory, "__dataclass_fields__"):
-            values[key] = compose(
-                cast(type[Any], factory), {} if value is None else value, f"{path}.{key}"
-            )
-        elif isinstance(known[key].default, tuple):
-            if not isinstance(value, list):
-                raise InvalidInput(f"{path}.{key}: expected a list")
-            values[key] = tuple(value)
-        else:
-            if known[key].default is not MISSING and isinstance(value, dict | list):
-                raise InvalidInput(f"{path}.{key}: expected a single value")
-            values[key] = value
-    return settings(**values)
-
-
-def _gossip(raw: object) -> GossipSettings:
-    if isinstance(raw, GossipSettings):
-        return raw
+def _gossip(raw: object, validate: ValidatorFunctionWrapHandler) -> object:
+    """Report the checks of GossipSettings together with those of the other sections."""
     try:
-        section = dict(raw) if isinstance(raw, dict) else raw
-        if isinstance(section, dict):
-            for key in ("tau", "tau_floor"):  # the similarity threshold for replication
-                if section.get(key) == "auto":
-                    section[key] = None
-            member = section.get("membership")
-            if isinstance(member, dict) and isinstance(member.get("preset"), str):
-                preset = membership_preset(member["preset"])
-                timing = {name: getattr(preset, name) for name in ("ping_s", "suspect_s", "dead_s")}
-                section["membership"] = timing | member
-        return compose(GossipSettings, section, "gossip")
+        return validate(raw)
     except InvalidInput as error:
         raise keyed(error) from error
 
@@ -145,7 +108,7 @@ class Config(Section):
     eviction: Hot[EvictionSection] = EvictionSection()
     # A new memory is forwarded from peer to peer, which is called a walk. Each copy is paid from
     # the walk's budget of energy, which limits the number of copies.
-    gossip: Annotated[InstanceOf[GossipSettings], BeforeValidator(_gossip)] = GossipSettings()
+    gossip: Annotated[GossipSettings, WrapValidator(_gossip)] = GossipSettings()
     # An erasure deletes data on every node and signs a certificate. A running erasure keeps the
     # values that it started with.
     erasure: ErasureSection = ErasureSection()
@@ -234,12 +197,8 @@ def load_config(folder: Path, environ: Mapping[str, str]) -> LoadedConfig:
 
     Blocks. Raises ConfigError with all problems.
     """
-    places = [folder / name for name in FILE_NAMES]
-    source = next((place for place in places if os.path.lexists(place)), None)
-    try:
-        raw = read_yaml_map(source) if source else {}
-    except YamlProblem as problem:
-        raise ConfigError(source.name if source else "", (str(problem),)) from problem
+    source = config_file(folder)
+    raw = read_config_file(source)
     try:
         return parse_config(raw, environ, source)
     except ConfigError as error:
@@ -249,6 +208,22 @@ def load_config(folder: Path, environ: Mapping[str, str]) -> LoadedConfig:
         if stray := stray_character(decode(source.read_bytes())):
             problems.insert(0, stray)
         raise ConfigError(source.name, tuple(problems)) from error
+
+
+def config_file(folder: Path) -> Path | None:
+    """The configuration file of a workspace, if it has one; a broken link counts."""
+    places = [folder / name for name in FILE_NAMES]
+    return next((place for place in places if os.path.lexists(place)), None)
+
+
+def read_config_file(file: Path | None) -> dict[str, Any]:
+    """The data of a file, not validated; without a file there is none. Raises ConfigError."""
+    if file is None:
+        return {}
+    try:
+        return read_yaml_map(file)
+    except YamlProblem as problem:
+        raise ConfigError(file.name, (str(problem),)) from problem
 
 
 def _with_line(source: Path, problem: str) -> str:
@@ -264,7 +239,7 @@ def parse_config(
     name = source.name if source else "configuration"
     warnings: list[str] = []
     problems: list[str] = []
-    data = modernise(raw, warnings)
+    data = copy.deepcopy(dict(raw))
     written_as = rename(data, warnings, problems)
     merged = _with_environment(data, environ, name)
     try:
@@ -307,6 +282,7 @@ def _with_environment(
 
 _WORDING = {
     "extra_forbidden": "unknown key",
+    "unexpected_keyword_argument": "unknown key",
     "missing": "is required",
     "int_type": "expected a whole number",
     "int_from_float": "expected a whole number",
@@ -315,6 +291,7 @@ _WORDING = {
     "bool_type": "expected true or false",
     "string_type": "expected text",
     "model_type": "expected a map",
+    "dataclass_type": "expected a map",
     "dict_type": "expected a map",
     "tuple_type": "expected a list",
 }

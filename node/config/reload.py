@@ -16,8 +16,9 @@ from typing import Any, Final, Literal, TypeAlias
 import msgspec
 import trio
 from pydantic import BaseModel
+from pydantic.fields import FieldInfo
 
-from node.config.field_types import HOT
+from gossip.settings import HOT
 from node.config.load import Config, ConfigError, LoadedConfig
 from node.config.value_words import in_words
 from storage.errors import MnemeshError
@@ -122,10 +123,7 @@ def is_hot(key: str) -> bool:
 
 
 def _marked_hot(section: Any) -> set[str]:
-    if isinstance(section, BaseModel):
-        fields = type(section).model_fields
-        return {spec.alias or name for name, spec in fields.items() if HOT in spec.metadata}
-    return {each.name for each in dataclasses.fields(section) if each.metadata["hot"]}
+    return {key for key, (_, spec) in _fields(section).items() if HOT in spec.metadata}
 
 
 def flatten(config: Config) -> dict[str, object]:
@@ -257,16 +255,18 @@ def _overlay(old: Any, new: Any, path: str) -> Any:
         name: _overlay(part, fresh.get(name, part), f"{path}.{name}" if path else name)
         for name, part in parts.items()
     }
+    by_name = {name: update[key] for key, (name, _) in _fields(old).items()}
     if isinstance(old, BaseModel):
-        names = {spec.alias or name: name for name, spec in type(old).model_fields.items()}
-        return old.model_copy(update={names[name]: part for name, part in update.items()})
-    return dataclasses.replace(old, **update)
+        return old.model_copy(update=by_name)
+    return dataclasses.replace(old, **by_name)
 
 
-def _parts(value: Any) -> Mapping[str, Any] | None:
-    if isinstance(value, BaseModel):
-        fields = type(value).model_fields
-        return {spec.alias or name: getattr(value, name) for name, spec in fields.items()}
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {each.name: getattr(value, each.name) for each in dataclasses.fields(value)}
-    return None
+def _parts(value: object) -> Mapping[str, Any] | None:
+    """The values of a section by their keys; None for anything else."""
+    return {key: getattr(value, name) for key, (name, _) in _fields(value).items()} or None
+
+
+def _fields(value: object) -> dict[str, tuple[str, FieldInfo]]:
+    """The attribute and the declaration of each key of a section."""
+    declared: dict[str, FieldInfo] = getattr(type(value), "__pydantic_fields__", {})
+    return {spec.alias or name: (name, spec) for name, spec in declared.items()}

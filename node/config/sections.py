@@ -17,7 +17,7 @@ from typing import Annotated, Any, Literal, TypeAlias
 from pydantic import BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
 from erasure.settings import ErasureSettings
-from gossip.settings import AskSettings, parse_address
+from gossip.settings import AskSettings, Hot, parse_address
 from node.agentport.settings import PortSettings
 from node.config.field_types import (
     DAY_MS,
@@ -28,7 +28,6 @@ from node.config.field_types import (
     Dsn,
     Duration,
     Host,
-    Hot,
     LocalName,
     Name,
     NodeIdText,
@@ -44,6 +43,7 @@ from node.config.field_types import (
     keyed,
     warnings_of,
 )
+from node.config.new_file import DEFAULT_PORT
 from node.config.units import parse_duration, parse_size
 from node.embed.settings import EmbeddingSettings, Provider, RerankerSettings
 from node.memory.settings import Quota
@@ -91,7 +91,7 @@ class NetworkSection(Section):
     # The HTTP API binds this address. With null, `network.mode` chooses the address.
     bind: Host | None = None
     # The HTTP API listens on this TCP port, or on any free port if the value is 0.
-    port: Annotated[int, Field(ge=0, le=65_535)] = 3850
+    port: Annotated[int, Field(ge=0, le=65_535)] = DEFAULT_PORT
     # An address other than loopback needs HTTPS, unless `network.behind_proxy` is true.
     tls: TlsSection = TlsSection()
     # If true, the node relies on a reverse proxy for TLS and needs no certificate of its own.
@@ -188,9 +188,9 @@ class EvictionSection(Section):
     # The node keeps at most this many memories in RAM (1 to 100000000), or as many as fit in a size
     # such as 4GiB. A memory takes 2.5 KB at 256 dimensions.
     ceiling: Ceiling = 1_000_000
-    # A memory leaves RAM when it has not been recalled for this long; null turns that off. `mnemesh
-    # init` writes 7d. The key is also named `cell_idle_eviction`.
-    idle: PositiveDuration | None = None
+    # A memory leaves RAM when it has not been recalled for this long; null turns that off. The key
+    # is also named `cell_idle_eviction`.
+    idle: PositiveDuration | None = 7 * DAY_MS
 
     def settings(self, index: IndexChoice = "auto") -> HotSettings:
         """The settings of the hot graph; `index` is that of the section `search`."""
@@ -251,11 +251,11 @@ class ErasureSection(Section):
     k_min: Hot[int] = 5
     # You declare that your backups are kept for this long (0d to 10y), and certificates say so.
     # With null, they promise nothing about backups. With `auto`, they state that the node has made
-    # none, until `mnemesh backup` first runs. `mnemesh init` writes `auto`.
-    backup_window: Hot[_BackupWindow | None] = None
+    # none, until `mnemesh backup` first runs.
+    backup_window: Hot[_BackupWindow | None] = "auto"
     # The node rewrites its database files after an erasure on command (`manual`), at a quiet moment
-    # (`auto`), or in a daily window in UTC such as 02:00-04:00. `mnemesh init` writes `auto`.
-    physical: Hot[str] = "manual"
+    # (`auto`), or in a daily window in UTC such as 02:00-04:00.
+    physical: Hot[str] = "auto"
     # When an erasure closes without the answer of a peer, its evidence gives that peer this much
     # more time (at least 1d). The node never revokes the peer by itself.
     max_offline: Hot[Duration] = 30 * DAY_MS
@@ -405,10 +405,12 @@ class RosterEntry(Section):
         policy: Any = entry.get("read_policy", "isolated")
         group: Any = entry.get("policy_group")
         if isinstance(policy, dict) and set(policy) <= {"type", "group"}:
-            policy, group = policy.get("type"), policy.get("group", group)
-        known = isinstance(policy, str) and policy in tuple(ReadPolicy)
-        named = isinstance(group, str) and 0 < len(group) <= 128
-        if not known or (policy == "group" and not named) or not (group is None or named):
+            group = policy.get("group", group)
+            policy = policy.get("type")
+        is_known = isinstance(policy, str) and policy in tuple(ReadPolicy)
+        has_group = isinstance(group, str) and 0 < len(group) <= 128
+        needs_group = policy == "group" or group is not None
+        if not is_known or (needs_group and not has_group):
             warnings_of(info).append("agents.roster: malformed read policy; using isolated")
             policy = "isolated"
             group = None
@@ -577,13 +579,12 @@ class SearchSection(Section):
     # the knowledge graph.
     graph_weight: Annotated[float, Field(ge=0, le=1)] = 0.3
     # By default, a recall asks other nodes never (`local`), always (`mesh`), when its local results
-    # are weak (`auto`), or when this node does not keep every shared memory (`project`). `mnemesh
-    # init` writes `project`.
-    reach: Literal["local", "auto", "mesh", "project"] = "local"
+    # are weak (`auto`), or when this node does not keep every shared memory (`project`).
+    reach: Literal["local", "auto", "mesh", "project"] = "project"
     # The node searches the vectors in RAM with HNSW (`graph`), by a scan (`scan`), with the faster
     # of the two (`auto`), or with HNSW unless that fails a trial of its accuracy and speed
-    # (`prefer_graph`). `mnemesh init` writes `prefer_graph`.
-    index: IndexChoice = "auto"
+    # (`prefer_graph`).
+    index: IndexChoice = "prefer_graph"
     # These weights replace the defaults of the ranking signals that they name, as in `{recency:
     # 0}`.
     weights: dict[str, Annotated[float, Field(ge=0, le=100)]] = Field(default_factory=dict)

@@ -39,6 +39,8 @@ from node.runtime.future_stamps import replace_future_stamps
 from node.runtime.own_server import server_arguments
 from node.runtime.switched_model import Handover, finish_switch, follow_switch, successor
 from node.services import Services
+from node.upgrade.context import UpgradeContext
+from node.upgrade.steps import Stage, run_stage
 from node.workers.model_switch import FEW_ROWS
 from storage.errors import MnemeshError, NotHome, StartRefused, Unavailable, ungrouped
 from storage.health import TaskKind
@@ -62,9 +64,7 @@ from storage.rows.memory import memories
 from storage.rows.mesh import feeds
 from storage.rows.mesh.registry import LiveAccess
 from storage.rows.privacy import providers
-from storage.rows.search import full_text
 from storage.settings import DatabaseSettings
-from storage.signers import agent_ids
 
 log = logging.getLogger(__name__)
 
@@ -154,6 +154,9 @@ async def open_node(
                 await note_active(workspace, db)
             await accept_rollback(workspace, db)
         node, clock_start = await open_local_node(db, workspace, wall, shared)
+        upgrading = UpgradeContext(workspace, reloader, db, node)
+        await run_stage(Stage.OPENED, upgrading)
+        config = reloader.current
         failover = keyring = None
         if not is_active:
             await keyring_start.check_standby(workspace, config, db)
@@ -162,8 +165,7 @@ async def open_node(
                 keyring_start.open_for_node(workspace, config, db, keys)
             )
             failover = await stack.enter_async_context(open_failover(workspace, db, node, keyring))
-            await agent_ids.replace_old(db, node, workspace.agents)
-            await _backfill_terms(db)
+            await run_stage(Stage.ACTIVE, upgrading)
             await note_provider(db, config)
         hot = config.eviction.settings(config.search.index)
         has_model = config.embedding.provider != "precomputed"
@@ -358,14 +360,6 @@ async def note_provider(db: Database, config: Config) -> None:
     if config.embedding.provider == "remote":
         service = f"embedding model {config.embedding.model}"
         await db.transact(providers.add, config.embedding.base_url or "", service)
-
-
-async def _backfill_terms(db: Database) -> None:
-    """Backfill the search terms of rows from an earlier version; resumes after a crash."""
-    done = 0
-    while made := await db.transact(full_text.make_old_terms):
-        done += made
-        log.info("the words of %d memories are indexed again", done)
 
 
 async def _check_owner(tx: Tx, keys: KeyStore) -> bool:

@@ -87,7 +87,6 @@ async def replay(db: Database, node: LocalNode, logs: Sequence[DeletionLog]) -> 
     applied = [await _catch_up(db, node, log) for log in logs]
     if logs:
         db.commit_deletions = partial(_commit, node, logs)
-        await db.transact(revisions.log_earlier)
     return max(applied, default=0)
 
 

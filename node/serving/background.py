@@ -25,7 +25,8 @@ from node.process.workspace import Workspace
 from node.runtime import failover
 from node.runtime.app import sync_roster
 from node.services import Services
-from node.workers import statement_scan
+from node.upgrade.context import UpgradeContext
+from node.upgrade.steps import Stage, run_stage
 from node.workers.disk_space import WalLimit, check_free_space
 from storage.activity import REST_S
 from storage.rows.local.node_files import SealedFiles
@@ -34,6 +35,8 @@ UNPURGED_BATCH = 500
 """Memories purged per transaction when finishing interrupted forgets (permanent deletions)."""
 UNPURGED_S = 3_600.0
 """Seconds between scans for unfinished deletions."""
+UPGRADE_RETRY_S = 3_600.0
+"""Seconds before a background step of an upgrade that has failed is tried again."""
 ROSTER_RETRY_S = 5.0
 """Seconds before retrying to store the agents that the setting `agents.roster` lists."""
 REPLY_S = 0.3
@@ -78,7 +81,8 @@ def _jobs(services: Services) -> list[_Job]:
     # On an external server, the clock reserve also tells other machines that this node is running.
     seen_s = SEEN_S if own_server else 1.0
     check_space = partial(check_free_space, db, own_server)
-    scan_statements = partial(statement_scan.scan, db)
+    upgrading = UpgradeContext(services.workspace, services.reloader, db, services.local)
+    upgrade = partial(run_stage, Stage.BACKGROUND, upgrading)
     follow_ttls = workers.retention.follow_ttls
     probe = services.probe_embedders
     return [
@@ -87,7 +91,7 @@ def _jobs(services: Services) -> list[_Job]:
         _Job("forgets", UNPURGED_S, partial(finish_forgets, services)),
         _Job("default agent", 1.0, services.registry.keep_default),
         _Job("changed TTLs", 1.0, follow_ttls, first_after_s=0.0, idle_interval_s=RECHECK_S),
-        _Job("statements", statement_scan.INTERVAL_S, scan_statements, first_after_s=0.0),
+        _Job("upgrade", UPGRADE_RETRY_S, upgrade, first_after_s=0.0),
         _Job("words", 1.0, residency.keep_words, first_after_s=0.0),
         _Job("cold memories", 1.0, partial(residency.load_wanted, db), idle_interval_s=RECHECK_S),
         _Job("cold index", 1.0, services.index.cold.follow, first_after_s=0.0),

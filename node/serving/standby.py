@@ -23,6 +23,8 @@ from node.runtime import app, failover
 from node.runtime.failover import StartAgain
 from node.runtime.failover_start import has_same_history, note_active, was_active
 from node.services import Services
+from node.upgrade.context import UpgradeContext
+from node.upgrade.steps import Stage, run_stage
 from storage.errors import Unavailable, ungrouped
 from storage.postgres import migrate
 from storage.postgres.database_errors import DatabaseUnavailable
@@ -80,6 +82,7 @@ async def take_over(services: Services) -> AsyncIterator[None]:
     ):
         services.lifecycle.guard(state)
         services.erasure.keyring = keyring
+        await run_stage(Stage.ACTIVE, UpgradeContext(workspace, services.reloader, db, node))
         await app.load_state(services)
         await app.settle_state(services)
         yield

@@ -17,13 +17,14 @@ from contextlib import ExitStack
 from importlib import import_module
 from typing import TYPE_CHECKING, TextIO
 
-from node.config.load import Config, load_config
+from node.config.load import Config
 from node.config.ports import check_ports
 from node.embed.embedder import load_bundled
 from node.import_guard import check_imports
 from node.process.roles import Role
 from node.process.workspace import Workspace
 from node.runtime.own_server import server_arguments
+from node.upgrade.settings import load_upgraded_config
 from node.version import commit
 from storage.postgres.embedded import run_embedded
 from storage.postgres.install import SYSTEM_USER, add_system_user
@@ -75,7 +76,7 @@ def run_node(
     allow_many_files()
     workspace.prepare()  # the node's folder
     with workspace.lock(), ExitStack() as stack:
-        loaded = load_config(workspace.root, os.environ)
+        loaded = load_upgraded_config(workspace, os.environ)
         config = loaded.config
         starting = None
         for warning in loaded.warnings:

@@ -74,8 +74,6 @@ MAX_DRIFTED: Final = 2_000
 """Maximum centroids recomputed per run because of DRIFT."""
 MAX_DIRTY: Final = 5_000
 """Maximum dirty clusters recomputed per step."""
-MAX_DROPPED: Final = 500
-"""Maximum clusters without a project, left by earlier versions, that are deleted per run."""
 SOURCE: Final = "consolidation"
 """Source type and author of summary texts."""
 
@@ -138,7 +136,6 @@ class Consolidation:
     async def tick(self) -> ConsolidationCounts:
         """Run every step once."""
         async with self._one_pass:
-            await self._drop_unshared()
             recomputed = await self._recompute_dirty()
             placed = await self._place()
             split, moved = await self._split()
@@ -160,11 +157,6 @@ class Consolidation:
     def _is_growing_fast(self, split: int) -> bool:
         """Whether the next run would undo most refinements and summaries, as during an import."""
         return split > max(FEW_SPLITS, UNSETTLED_SHARE * len(self._clusters.routes))
-
-    async def _drop_unshared(self) -> None:
-        for _ in range(MAX_DROPPED // cluster_rows.RECOMPUTE_BATCH):
-            if not await self._db.transact(cluster_rows.drop_unshared):
-                break
 
     async def _recompute_dirty(self) -> int:
         total = 0

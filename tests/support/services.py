@@ -21,6 +21,7 @@ from node.asgi import server
 from node.asgi.application import Application
 from node.embed.embedder import BundledEmbedder, load_bundled
 from node.services import Services
+from node.upgrade.context import UpgradeContext
 from storage.model import Scope, ScopeKind
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.pool import Database
@@ -163,6 +164,11 @@ def asking(edge: Edge, request: str, **headers: str) -> bytes:
     lines = [f"{request} HTTP/1.1", "Host: localhost"]
     lines += [f"{name}: {value}" for name, value in (edge.admitted | headers).items()]
     return "\r\n".join([*lines, "", ""]).encode("ascii")
+
+
+def upgrade_context(services: Services) -> UpgradeContext:
+    """What the steps of an upgrade get of this node."""
+    return UpgradeContext(services.workspace, services.reloader, services.db, services.local)
 
 
 def write_config(folder: Path, **sections: Any) -> None:

@@ -102,6 +102,16 @@ def test_every_stored_value_is_unchanged(upgraded: Upgraded) -> None:
     assert_deliberate(upgraded.commit, upgraded.changed["values"])
 
 
+def test_the_file_keeps_the_two_defaults_that_would_send_or_claim_more(upgraded: Upgraded) -> None:
+    assert_old_defaults_are_written(upgraded.node)
+
+
+def assert_old_defaults_are_written(node: Node) -> None:
+    written = yaml.safe_load((node.workspace / "agent.yaml").read_bytes())
+    assert written["gossip"]["keep_users"] is False
+    assert written["erasure"]["backup_window"] is None
+
+
 def test_answers_keep_their_fields(upgraded: Upgraded) -> None:
     assert_deliberate(upgraded.commit, upgraded.changed["fields"])
 
@@ -375,6 +385,7 @@ def restored(backup: Path, *options: str) -> Iterator[Caller]:
             node.config = {name: written[name] for name in kept}
             node.write_config({"network": {"port": 0}})
             node.start()
+            assert_old_defaults_are_written(node)
             yield caller(node)
         finally:
             node.kill()

@@ -12,7 +12,7 @@ import trio
 
 from mnemesh.volumes import is_open_to_group
 from node.access import cluster_keys
-from node.config.load import Config, ConfigError, load_config
+from node.config.load import Config, ConfigError
 from node.config.ports import listen_addresses, owner, try_listen
 from node.config.secret_store import with_secret
 from node.embed.choose import open_embedder
@@ -21,6 +21,7 @@ from node.embed.reranker import load_reranker
 from node.monitoring.node_problems import disk_problems
 from node.process.workspace import Workspace
 from node.telemetry.log_lines import reason
+from node.upgrade.settings import load_upgraded_config
 from storage.errors import KeyStoreError, MnemeshError, StartRefused
 from storage.hot.snapshot import NAME, SnapshotOutdated, SnapshotRefused, check_file
 from storage.identity.keyring import KeyStore, NodeIdentity
@@ -88,7 +89,7 @@ async def check_shared_keys(workspace: Workspace) -> CheckResult:
 def check_configuration(workspace: Workspace) -> tuple[Config | None, list[CheckResult]]:
     """Load the configuration (None if invalid), with a result per error or adjusted value."""
     try:
-        loaded = load_config(workspace.root, os.environ)
+        loaded = load_upgraded_config(workspace, os.environ)
     except ConfigError as error:
         todo = "fix the file; ops/agent.example.yaml in the source tree lists every key"
         return None, [

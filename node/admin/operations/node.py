@@ -128,7 +128,7 @@ class Member(Result):
     nearness: dict[str, float]  # cosine of its interests to ours, by project
     clock_ahead_s: int | None
     skipped: dict[str, int]  # its records that were not applied, by reason
-    name: str | None  # as it signed it; null for an earlier version, or before its first contact
+    name: str | None  # as it signed it; null before its first contact
     model: str | None  # its embedding model
     addresses: list[str]  # `address` and the others at which it is dialled
     key_holder: list[str]  # the projects whose key it holds
@@ -288,10 +288,8 @@ async def members(call: Call, given: Nothing) -> MemberList:
 
 
 def _model_of(mesh: GossipContext, peer: NodeId) -> str | None:
-    if (record := mesh.links.roster.newest(peer)) is not None:
-        return record.model
-    channel = mesh.members.channel(peer)  # earlier releases name their model only in the hello
-    return next(iter(channel.hello.models), None) if channel else None
+    record = mesh.links.roster.newest(peer)
+    return record.model if record else None
 
 
 @operation(

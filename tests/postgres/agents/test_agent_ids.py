@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from node.memory import reads
+from node.upgrade import agent_ids
 from storage.identity.keyring import agent_id_of, public_bytes
 from storage.model import id_text
 from storage.rows.local import node_state
-from storage.signers import agent_ids
 from tests.support.memory import World, lit
+from tests.support.services import upgrade_context
 
 OLD = bytes([7]) * 16
 FOREIGN = bytes([8]) * 16
@@ -38,8 +39,8 @@ async def test_old_ids_are_replaced_everywhere_and_copies_of_others_go(world: Wo
     await world.restart()
     assert world.services.agents.resolve("a1").id == OLD
 
-    assert await agent_ids.replace_old(world.db, world.node, files) == 1
-    assert await agent_ids.replace_old(world.db, world.node, files) == 0
+    assert await agent_ids.replace(upgrade_context(world.services)) == 1
+    assert await agent_ids.replace(upgrade_context(world.services)) == 0
 
     await world.restart()
     renamed = world.services.agents.resolve("a1")

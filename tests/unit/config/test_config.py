@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 
 from erasure.settings import ErasureSettings
 from gossip.settings import GossipSettings
-from node.cli.daemon import CONFIG
 from node.config.field_types import is_loopback
 from node.config.load import Config, ConfigError, load_config, parse_config
+from node.config.new_file import DEFAULT_PORT, new_file_text
 from node.config.reload import flatten, is_hot
 from node.config.units import MAX_MS, format_duration, parse_duration, parse_size
 from node.config.yaml_file import MAX_FILE_BYTES, YamlProblem, parse_yaml_map, parse_yaml_text
@@ -110,6 +110,8 @@ def test_bad_size_is_refused(value: object) -> None:
         (b"[" * 5000, "line 1, column 21: nested too deeply"),
         (b"1: 2", "line 1, column 1: a key must be text"),
         (b"x: !!python/object/apply:os.system [a]", "line 1, column 4: is not valid YAML"),
+        (b"a: !!bool hunter2", "is not valid YAML"),
+        (b"%YAML 1.9\n---\na: 1", "is not valid YAML"),
         (b"a: b: c", "line 1, column 5: is not valid YAML"),
         (b"a: [1,", "line 1, column 7: is not valid YAML"),
         (b"a: " + b"9" * 5000, "is not valid YAML"),
@@ -138,6 +140,8 @@ def test_unusable_file_is_refused_with_its_place(data: bytes, problem: str) -> N
         ("0b11", "0b11"),
         ("yes", "yes"),
         ("Off", "Off"),
+        ("<<", "<<"),
+        ("=", "="),
         ("true", True),
         ("2026-12-01", "2026-12-01"),
         ("", None),
@@ -147,6 +151,10 @@ def test_unusable_file_is_refused_with_its_place(data: bytes, problem: str) -> N
 def test_scalars_are_those_of_yaml_1_2(text: str, value: object) -> None:
     found = parse_yaml_map(f"a: {text}".encode())["a"]
     assert (type(found), found) == (type(value), value)
+
+
+def test_a_file_that_declares_yaml_1_1_is_read_like_any_other() -> None:
+    assert parse_yaml_text("%YAML 1.1\n---\na: off\nb: 0500") == {"a": "off", "b": 500}
 
 
 def test_file_that_is_too_large_is_refused(tmp_path: Path) -> None:
@@ -187,6 +195,7 @@ def test_the_first_file_name_wins(tmp_path: Path) -> None:
 
 def test_an_empty_file_and_empty_sections_are_defaults() -> None:
     assert config_of({"network": None, "gossip": None, "eviction": {}}) == Config()
+    assert config_of({"gossip": {"limits": None, "tau": "auto"}}) == Config()
 
 
 # keys, types, bounds
@@ -258,17 +267,24 @@ def test_an_empty_file_and_empty_sections_are_defaults() -> None:
         ({"erasure": {"batch_rows": 0}}, "erasure.batch_rows: must be between 1 and 10000"),
         ({"erasure": {"mode": "sealed"}}, "erasure.mode: input should be 'clear'"),
         ({"gossip": {"kappa": 1.5}}, "gossip.kappa: expected a whole number"),
-        ({"gossip": {"ttl_s": 90_000}}, "gossip.ttl_s: must be at most 86400"),
-        ({"gossip": {"fanout": 25}}, "gossip.fanout: must be at most 24"),
+        (
+            {"gossip": {"ttl_s": 90_000}},
+            "gossip.ttl_s: input should be less than or equal to 86400",
+        ),
+        ({"gossip": {"fanout": 25}}, "gossip.fanout: input should be less than or equal to 24"),
         ({"gossip": {"ack": 3}}, "gossip.ack: expected a map"),
         ({"gossip": {"ack": []}}, "gossip.ack: expected a map"),
         ({"gossip": {"peers": "a:1"}}, "gossip.peers: expected a list"),
         ({"gossip": {"peers": ["a"]}}, "gossip.peers[0]: expected host:port"),
-        ({"gossip": {"kappa": [5]}}, "gossip.kappa: expected a single value"),
+        ({"gossip": {"kappa": [5]}}, "gossip.kappa: expected a whole number"),
+        ({"gossip": {"keep_users": "off"}}, "gossip.keep_users: expected true or false"),
+        ({"gossip": {"name": 7}}, "gossip.name: expected text"),
+        ({"gossip": {"tau": "high"}}, "gossip.tau: expected a number"),
+        ({"gossip": {"views": {}}}, "gossip.views: unknown key"),
         ({"gossip": []}, "gossip: expected a map"),
         (
             {"gossip": {"membership": {"preset": "moon"}}},
-            "gossip.membership.preset: expected lan or wan",
+            "gossip.membership.preset: input should be 'lan' or 'wan'",
         ),
         ({"agents": {"roster": [{}]}}, "agents.roster[0].name: is required"),
         ({"agents": {"roster": "a"}}, "agents.roster: expected a list"),
@@ -371,6 +387,7 @@ def test_retention_clamps_with_a_warning() -> None:
         ("retention: {interval: .nan}", "retention.interval"),
         ("retention: {interval: 1:30}", "retention.interval"),
         ("erasure: {due: 30}", "erasure.due"),
+        ("erasure: {due: 2592000000}", "erasure.due"),
         ("eviction: {idle: 7}", "eviction.idle"),
         ("auth: {default_token_ttl: 3600}", "auth.default_token_ttl"),
         ("auth: {rate_limits: {forget: {window: 60}}}", "auth.rate_limits.forget.window"),
@@ -401,19 +418,31 @@ def test_task_retention_is_clamped() -> None:
 # meaning
 
 
-def test_defaults_equal_those_of_the_layers() -> None:
+def test_a_file_with_only_the_version_equals_that_of_a_new_workspace() -> None:
+    assert config_of({"version": 1}) == config_of(parse_yaml_text(new_file_text(DEFAULT_PORT)))
+
+
+def test_a_new_file_has_the_port_only_if_it_is_not_the_default() -> None:
+    assert "network" not in parse_yaml_text(new_file_text(DEFAULT_PORT))
+    assert parse_yaml_text(new_file_text(0))["network"] == {"port": 0}
+
+
+def test_by_default_findings_are_shared_and_erased_bytes_are_removed() -> None:
+    config = config_of({"version": 1})
+    gossip = config.gossip
+    assert (gossip.keep_all, gossip.min_copies, gossip.keep_users) == (20_000, 2, True)
+    assert (gossip.limits.peer_bytes_per_s, gossip.limits.tombstones_per_s) == (8 << 20, 5_000)
+    assert (config.search.reach, config.search.index) == ("project", "prefer_graph")
+    assert config.eviction.idle == 7 * DAY
+    assert (config.erasure.physical, config.erasure.backup_window) == ("auto", "auto")
+
+
+def test_the_layers_have_the_same_defaults_but_start_nothing_by_themselves() -> None:
     config = Config()
-    assert (
-        config.eviction.settings(),
-        config.gossip,
-        config.erasure.settings(),
-        config.embedding.settings(),
-    ) == (
-        HotSettings(),
-        GossipSettings(),
-        ErasureSettings(),
-        EmbeddingSettings(),
-    )
+    assert config.gossip == GossipSettings()
+    assert config.embedding.settings() == EmbeddingSettings()
+    assert config.eviction.settings() == HotSettings(idle_ms=7 * DAY)
+    assert config.erasure.settings() == ErasureSettings(physical="auto", counts_backups=True)
 
 
 def test_wan_preset_brings_its_timing_and_keeps_what_is_given() -> None:
@@ -676,7 +705,10 @@ def test_an_unknown_signal_is_refused_with_the_known_ones() -> None:
         parse_config({"version": 1, "search": {"weights": {"newer": 0}}}, {})
 
 
-def test_a_script_can_append_the_backup_window_to_a_new_workspace() -> None:
-    appended = CONFIG.format(port=3850) + "erasure: {backup_window: 30d}\n"
+@pytest.mark.parametrize(
+    "text", [new_file_text(DEFAULT_PORT), "erasure: {physical: auto, backup_window: auto}\n"]
+)
+def test_a_script_can_append_the_backup_window(text: str) -> None:
+    appended = text + "erasure: {backup_window: 30d}\n"
     erasure = parse_config(parse_yaml_text(appended), {}).config.erasure
-    assert (erasure.backup_window, erasure.physical) == (30 * 86_400_000, "auto")
+    assert (erasure.backup_window, erasure.physical) == (30 * DAY, "auto")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
@@ -10,7 +9,6 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from gossip.settings import GossipSettings
 from node.config.load import Config, load_config, parse_config
 from node.config.reload import Reloader, flatten, is_hot, make_plan
 from node.config.value_words import PRIVATE_KEYS, in_words
@@ -35,20 +33,10 @@ def reloader_on(folder: Path) -> Reloader:
     return Reloader(load().config, load)
 
 
-def test_hot_keys_of_gossip_are_those_its_settings_mark() -> None:
-    def marked(settings: Any, path: str) -> set[str]:
-        found = set()
-        for each in dataclasses.fields(settings):
-            value = getattr(settings, each.name)
-            key = f"{path}.{each.name}"
-            if dataclasses.is_dataclass(value):
-                found |= marked(value, key)
-            elif each.metadata["hot"]:
-                found.add(key)
-        return found
-
-    hot = {key for key in flatten(Config()) if key.startswith("gossip.") and is_hot(key)}
-    assert hot == marked(GossipSettings(), "gossip")
+def test_gossip_needs_a_restart_only_for_its_addresses_clock_and_membership() -> None:
+    cold = {key for key in flatten(Config()) if key.startswith("gossip.") and not is_hot(key)}
+    sections = {key.split(".")[1] for key in cold}
+    assert sections == {"name", "listen", "advertise", "peers", "hlc", "membership"}
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 import math
-from dataclasses import fields
 
 import pytest
+from pydantic import ValidationError
 
 from gossip.settings import (
     AckSettings,
@@ -12,7 +12,6 @@ from gossip.settings import (
     OutboxSettings,
     QuarantineSettings,
     RepairSettings,
-    membership_preset,
     parse_address,
 )
 from storage.errors import InvalidInput
@@ -34,43 +33,47 @@ def test_the_defaults_are_those_of_the_design():
 
 
 @pytest.mark.parametrize(
+    "section, key, value",
+    [
+        (GossipSettings, "kappa", 0),
+        (GossipSettings, "kappa", 2.5),
+        (GossipSettings, "fanout", True),
+        (GossipSettings, "fanout_cap", 25),
+        (GossipSettings, "ttl_s", 86_401),
+        (GossipSettings, "eps", 0.51),
+        (GossipSettings, "eps", math.nan),
+        (GossipSettings, "tau", 1.5),
+        (GossipSettings, "tau", "high"),
+        (RepairSettings, "period_s", 0),
+        (AckSettings, "timeout_s", 0),
+        (QuarantineSettings, "down_s", 0),
+        (LimitSettings, "peer_diffs_per_s", 0),
+        (HlcSettings, "drift_s", -1),
+        (MembershipSettings, "preset", "moon"),
+    ],
+)
+def test_a_value_of_the_wrong_type_or_size_is_refused_by_its_key(section, key, value):
+    with pytest.raises(ValidationError) as caught:
+        section(**{key: value})
+    assert [each["loc"] for each in caught.value.errors()] == [(key,)]
+
+
+@pytest.mark.parametrize(
     "build, key",
     [
-        (lambda: GossipSettings(kappa=0), "gossip.kappa"),
-        (lambda: GossipSettings(kappa=2.5), "gossip.kappa"),
-        (lambda: GossipSettings(fanout=True), "gossip.fanout"),
-        (lambda: GossipSettings(fanout_cap=25), "gossip.fanout_cap"),
         (lambda: GossipSettings(fanout=6, fanout_cap=5), "gossip.fanout"),
-        (lambda: GossipSettings(ttl_s=86_401), "gossip.ttl_s"),
-        (lambda: GossipSettings(eps=0.51), "gossip.eps"),
-        (lambda: GossipSettings(eps=math.nan), "gossip.eps"),
-        (lambda: GossipSettings(tau=1.5), "gossip.tau"),
-        (lambda: GossipSettings(tau="high"), "gossip.tau"),
+        (lambda: GossipSettings(name=" laptop"), "gossip.name"),
         (lambda: GossipSettings(listen="7700"), "gossip.listen"),
         (lambda: GossipSettings(listen=":7700"), "gossip.listen"),
         (lambda: GossipSettings(peers=("a:1", "::1:2")), "gossip.peers[1]"),
-        (lambda: RepairSettings(period_s=0), "gossip.repair.period_s"),
-        (lambda: AckSettings(timeout_s=0), "gossip.ack.timeout_s"),
         (lambda: OutboxSettings(retry_min_s=9, retry_max_s=1), "gossip.outbox.retry_min_s"),
-        (lambda: QuarantineSettings(down_s=0), "gossip.quarantine.down_s"),
-        (lambda: LimitSettings(peer_diffs_per_s=0), "gossip.limits.peer_diffs_per_s"),
-        (lambda: HlcSettings(drift_s=-1), "gossip.hlc.drift_s"),
         (lambda: MembershipSettings(suspect_s=0.5), "gossip.membership.suspect_s"),
-        (lambda: membership_preset("moon"), "gossip.membership.preset"),
     ],
 )
-def test_a_bad_value_is_refused_by_its_key(build, key):
+def test_a_bad_name_address_or_combination_is_refused_by_its_key(build, key):
     with pytest.raises(InvalidInput) as caught:
         build()
     assert str(caught.value).startswith(f"{key}:")
-
-
-def test_every_field_says_whether_it_reloads():
-    assert all("hot" in each.metadata for each in fields(GossipSettings))
-
-
-def test_the_wan_preset_is_slower():
-    assert membership_preset("wan").dead_s > membership_preset("lan").dead_s
 
 
 @pytest.mark.parametrize(

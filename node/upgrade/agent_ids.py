@@ -1,4 +1,4 @@
-"""One-time upgrade: replaces agent ids of earlier versions by ids derived from the agents' keys.
+"""Replaces the agent ids of release 0.1 by ids derived from the agents' keys.
 
 Memories from other nodes are deleted, because their agents change ids, too; repair (anti-entropy)
 fetches them again. Announcements (diffs) and signed tombstones contain the old ids and are signed
@@ -12,11 +12,12 @@ from pathlib import Path
 
 import trio
 
+from node.upgrade.context import UpgradeContext
 from storage.durable_files import sync_folder
 from storage.identity.keyring import agent_id_of, public_bytes
 from storage.local_node import LocalNode
 from storage.model import AgentId, Scope, ScopeKind, id_text
-from storage.postgres.pool import Database, Tx
+from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.deletion import erasures, scopes
 from storage.rows.local import node_state
@@ -27,18 +28,19 @@ PENDING = "old_agent_ids"
 AGENT_COLUMNS = frozenset({"agent_id", "owner_id", "about_agent_id"})
 
 
-async def replace_old(db: Database, node: LocalNode, files: Path) -> int:
-    """Replace old ids in all tables, in the key store and in `files`; returns their number.
+async def replace(context: UpgradeContext) -> int:
+    """Replace old ids in all tables, keys and names of folders; returns their number.
 
-    `files` has the files that describe removed agents, in folders named by their ids. Can be
-    repeated after a crash. Agents whose erasure has begun keep their old ids.
+    Agents whose erasure has begun keep their old ids.
     """
+    db = context.db
+    node = context.node
     if not await db.read(node_state.get, PENDING):
         return 0
     erased = await db.read(_erased)
     ids = await trio.to_thread.run_sync(_copy_keys, node, erased)
     await db.transact(_replace, node, ids)
-    await trio.to_thread.run_sync(_rename_folders, files, ids)
+    await trio.to_thread.run_sync(_rename_folders, context.workspace.agents, ids)
     for old in ids:
         await trio.to_thread.run_sync(node.keys.remove_agent, old)
     await db.transact(node_state.put, PENDING, b"")
@@ -60,6 +62,7 @@ def _copy_keys(node: LocalNode, erased: set[AgentId]) -> dict[AgentId, AgentId]:
 
 
 def _rename_folders(files: Path, ids: Mapping[AgentId, AgentId]) -> None:
+    """Rename the folders that describe removed agents, which are named by their ids."""
     new_names = {id_text(old): id_text(new) for old, new in ids.items()}
     for folder in list(files.iterdir()) if files.is_dir() else ():
         old, dot, rest = folder.name.partition(".")  # `.old` is appended if the name was taken

@@ -1,15 +1,22 @@
-"""Reads what only the `agent.yaml` of release 6989423b could contain, with a warning each."""
+"""Rewrites what only the `agent.yaml` of release 0.1 could contain, keeping its comments.
+
+Later releases read these forms with a warning, so their files can still have them.
+"""
 
 from __future__ import annotations
 
-import copy
 import re
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
+from node.config.edit import Scalar, edit_file
+from node.config.field_types import MINUTE_MS
+from node.config.load import ConfigError, config_file, read_config_file
 from node.config.units import format_duration
 from node.config.yaml_file import entries
+from node.process.workspace import Workspace
+from storage.errors import Conflict
 
+SECOND_MS: Final = 1_000
 REMOVED_KEYS: Final = (
     *("agent.description", "agent.created", "agent.updated"),
     *("gossip.acl", "gossip.eps_min", "gossip.eps_max", "gossip.tomb_ttl_s", "gossip.strict_reads"),
@@ -28,20 +35,31 @@ _DURATION_KEY: Final = re.compile(
 )
 _NUMBER_KEY: Final = re.compile(r"eviction\.ceiling|content\.max_bytes|gossip\.limits\.\w+")
 _GROUPED_DIGITS: Final = re.compile(r"[1-9][0-9]{0,2}(_[0-9]{3}){1,5}")
+_FLAG_KEYS: Final = ("content.collapse_storage_whitespace", "gossip.keep_users")
 _YAML_1_1_FLAGS: Final = {"yes": True, "on": True, "no": False, "off": False}
 
 
-def modernise(raw: Mapping[str, Any], warnings: list[str]) -> dict[str, Any]:
-    """A copy of the file's data in today's form; appends to `warnings`."""
-    data = copy.deepcopy(dict(raw))
-    for key, section, name in entries(data):
+def rewrite_settings(workspace: Workspace) -> list[str]:
+    """Put the file into today's form; returns a line for each change. Raises ConfigError."""
+    file = config_file(workspace.root)
+    removed: list[str] = []
+    values: dict[str, Scalar] = {}
+    for key, section, name in entries(read_config_file(file)):
         if key in REMOVED_KEYS:
-            del section[name]
-            warnings.append(f"{key}: no longer has any effect and is ignored; remove it")
+            removed.append(key)
+            del section[name]  # so that the keys below it are skipped
         elif (value := _current_form(key, section[name])) is not None:
-            section[name] = value
-            warnings.append(f"{key}: read as {str(value).lower()}; write it that way")
-    return data
+            values[key] = value
+    if file is None or not (removed or values):
+        return []
+    changes = [f"{key}: removed, since it never had an effect" for key in removed]
+    changes += [f"{key}: rewritten as {str(value).lower()}" for key, value in values.items()]
+    try:
+        edit_file(file, values, removed)
+    except Conflict as refusal:
+        advice = [f"{key}: write it as {str(value).lower()}" for key, value in values.items()]
+        raise ConfigError(file.name, (str(refusal), *advice)) from refusal
+    return changes
 
 
 def _current_form(key: str, value: object) -> str | int | None:
@@ -49,7 +67,7 @@ def _current_form(key: str, value: object) -> str | int | None:
         return format_duration(value)
     if isinstance(value, str) and _NUMBER_KEY.fullmatch(key) and _GROUPED_DIGITS.fullmatch(value):
         return int(value)
-    if isinstance(value, str) and key == "content.collapse_storage_whitespace":
+    if isinstance(value, str) and key in _FLAG_KEYS:
         return _YAML_1_1_FLAGS.get(value.lower())
     return None
 
@@ -60,4 +78,5 @@ def _is_milliseconds(number: int) -> bool:
     Others stay errors: 30 or 2592000 probably means 30 days, and as milliseconds it would delete
     data at once.
     """
-    return number >= 0 and number % (1_000 if number < 600_000 else 60_000) == 0
+    unit_ms = SECOND_MS if number < 10 * MINUTE_MS else MINUTE_MS
+    return number >= 0 and number % unit_ms == 0

@@ -1,6 +1,6 @@
 """Finds the standing statements in memories that an earlier version stored.
 
-A write records the statements of its memories. This worker reads the older rows once, and again
+A write records the statements of its memories. This step reads the older rows once, and again
 when the rules change. It saves its position, so that a restart continues the scan.
 """
 
@@ -11,7 +11,8 @@ from typing import Final
 
 import trio
 
-from storage.postgres.pool import Database, Tx
+from node.upgrade.context import UpgradeContext
+from storage.postgres.pool import Tx
 from storage.rows.local import node_state
 from storage.rows.memory import standing
 from storage.rows.memory.standing import Text
@@ -22,11 +23,11 @@ KEY: Final = "statement_scan"
 DONE: Final = b"done"
 PREFIX: Final = 3
 BATCH: Final = 500
-INTERVAL_S: Final = 3_600.0
 
 
-async def scan(db: Database) -> None:
+async def scan(context: UpgradeContext) -> None:
     """Read the rows that the present rules have not read."""
+    db = context.db
     version = bytes([VERSION])
     saved = await db.read(node_state.get, KEY) or b""
     if saved == version + DONE:

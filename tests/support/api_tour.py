@@ -45,6 +45,8 @@ class Tour:
 
 async def take_tour(edge: Edge, folder: Path) -> dict[str, list[httpx.Response]]:
     """The responses of all routes except the endless `watch`."""
+    context = edge.services.erasure  # with these settings, answers say what an erasure waits for
+    context.settings = replace(context.settings, physical="manual", counts_backups=False)
     limits = ("forget", "modify", "batchForget", "admin", "forceDelete", "erase")
     settings: dict[str, Any] = {
         "auth": {"rate_limits": {name: {"max": 10_000} for name in limits}},

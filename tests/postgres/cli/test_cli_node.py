@@ -501,6 +501,7 @@ async def test_erase_prove_and_verify(served: Edge, tmp_path: Path) -> None:
 async def test_an_erase_ends_with_0_after_its_bytes_and_backups_are_gone(
     served: Edge, tmp_path: Path
 ) -> None:
+    served.services.erasure.settings = ErasureSettings(physical="manual", counts_backups=False)
     await done(served, "agent", "add", "bob")
     await done(served, "remember", "of bob", "--agent", "bob")
     left = await run(served, "erase", "agent", "bob", "--yes", "--wait", "closed")

@@ -192,7 +192,7 @@ async def test_backups_are_pending_once_the_node_has_made_one_and_until_they_exp
     assert len(rewrites) == 1
 
 
-async def test_an_existing_workspace_keeps_waiting_for_the_command(
+async def test_a_manual_schedule_keeps_waiting_for_the_command(
     edge: Edge, rewrites: list[None]
 ) -> None:
     assert "physical_due" not in json.dumps(await erased(edge.world))

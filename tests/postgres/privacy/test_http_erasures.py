@@ -119,6 +119,8 @@ async def statements(edge: Edge, **fields: Any) -> dict[str, Any]:
 
 
 async def test_a_certificate_states_only_what_was_declared_or_checked(edge: Edge) -> None:
+    erasure = edge.services.erasure
+    erasure.settings = replace(erasure.settings, counts_backups=False)
     stated = await statements(edge)
     assert stated["beyond_use"] is None
     assert stated["pending"]["backups"] == {"clear_after": None, "stance": "undeclared"}
@@ -131,7 +133,7 @@ async def test_a_certificate_states_only_what_was_declared_or_checked(edge: Edge
 
 async def test_a_declared_backup_window_gives_the_date(edge: Edge) -> None:
     erasure = edge.services.erasure
-    erasure.settings = replace(erasure.settings, backup_window_ms=30 * DAY_MS)
+    erasure.settings = replace(erasure.settings, backup_window_ms=30 * DAY_MS, counts_backups=False)
     stated = await statements(edge)
     day = (edge.world.now[0] + timedelta(days=30)).date().isoformat()
     assert stated["beyond_use"]["deleted_by"] == day

@@ -90,7 +90,9 @@ def other_value(key: str, default: Any) -> dict[str, Any]:
     elif key == "retention.rules":
         others = ([{"type": "log", "ttl": "7d"}],)
     elif key == "search.index":
-        others = ("prefer_graph",)
+        others = ("auto",)
+    elif key == "erasure.physical":
+        others = ("manual",)
     elif key == "search.weights":
         others = ({"recency": 0},)
     elif isinstance(default, int | float):

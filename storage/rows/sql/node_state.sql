@@ -105,5 +105,7 @@ DELETE FROM node_state WHERE key LIKE 'quarantine:%' AND value = 'joined';
 
 -- name: migrated_from
 -- When the database left a schema version up to the given one; NULL if it was created with a later one.
+-- A database of release 0.1 gets all its rows at once, and the first one is named after its conversion.
 SELECT later.applied_at FROM public.schema_migrations later, public.schema_migrations first
-WHERE later.version = :version::integer + 1 AND first.version = 1 AND later.applied_at <> first.applied_at;
+WHERE later.version = :version::integer + 1 AND first.version = 1
+  AND (later.applied_at <> first.applied_at OR first.name = 'first_release');

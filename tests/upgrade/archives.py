@@ -59,6 +59,8 @@ def install(workspace: Path, node: Node, **gossip: Any) -> None:
     node.config = yaml.safe_load((workspace / "agent.yaml").read_bytes())
     if "backup" in node.config:
         node.config["backup"]["keyring"] = str(workspace.with_name("keyring"))
+    # An overdue rewrite of the files at the start would change the recorded answers.
+    node.config.setdefault("erasure", {}).setdefault("physical", "manual")
     node.write_config({"gossip": {"repair": {"period_s": 1}} | gossip})
     settings = EmbeddedSettings(durable=False)
     with run_embedded(node.workspace / "memory" / "pg", node.log, settings) as server:

@@ -15,7 +15,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from mnemesh.client.exceptions import ClientError, InvalidArgument, UnusableValue
+from mnemesh.client.exceptions import ClientError, InvalidArgument
 from mnemesh.client.folders import workspace_folder
 from mnemesh.installation import server_fault
 from mnemesh.lease import PROGRAM, START_TIMEOUT_S, Lease, cause_of_exit
@@ -101,9 +101,11 @@ def _lease(
         raise ClientError(fault)
     for name, value in {"path": path, "model": model}.items():
         if not isinstance(value, str | os.PathLike | None):
-            raise UnusableValue(f"{name}: expected a string or a path, not {type(value).__name__}")
+            raise InvalidArgument(
+                f"{name}: expected a string or a path, not {type(value).__name__}"
+            )
     if not isinstance(timeout_s, int | float):
-        raise UnusableValue("start_timeout_s: expected a number of seconds")
+        raise InvalidArgument("start_timeout_s: expected a number of seconds")
     if path is not None and not os.fspath(path).strip():
         raise InvalidArgument("path must not be empty")
     given = None if path is None else Path(path)

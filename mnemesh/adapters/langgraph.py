@@ -32,7 +32,7 @@ from mnemesh.client import (
 )
 from mnemesh.client.address import Addresses
 from mnemesh.client.conversations import Use
-from mnemesh.client.wire.values import DEFAULT_ITEM_VISIBILITY, Default
+from mnemesh.client.values import DEFAULT_ITEM_VISIBILITY, Default
 
 with requires("langgraph"):
     from langgraph.store.base import (

@@ -19,7 +19,7 @@ from typing import Final, TypeVar
 
 from mnemesh.adapters.common import destination_of, in_thread, warn
 from mnemesh.client import BlockingClient, Client, ClientError, NodeUnavailable
-from mnemesh.client.backoff import RETRY_LIMIT_S
+from mnemesh.client.attempts import RETRY_LIMIT_S
 from mnemesh.client.blocking_socket import dial
 from mnemesh.client.connection import Destination
 from mnemesh.client.conversations import setting

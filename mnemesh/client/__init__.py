@@ -9,10 +9,7 @@ if TYPE_CHECKING:
 
 def __getattr__(name: str) -> Any:
     """Import `mnemesh.client.api` lazily, since that takes half a second."""
-    modules = [import_module(f"mnemesh.client.{each}") for each in ("api", "first_release")]
-    if name == "__all__":
-        return [each for module in modules for each in module.__all__]
-    for module in modules:
-        if name in module.__all__:
-            return getattr(module, name)
+    api = import_module("mnemesh.client.api")
+    if name == "__all__" or name in api.__all__:
+        return getattr(api, name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

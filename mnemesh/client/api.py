@@ -27,20 +27,20 @@ from mnemesh.client.results import (
     Delivery,
     Forgotten,
     FoundMany,
+    HistoryEntry,
+    Hit,
+    ItemRecord,
     ListedPage,
+    MemoryRecord,
+    Outcome,
     Remembered,
     Removal,
     StoredConversation,
 )
-from mnemesh.client.wire.values import (
-    HistoryEntry,
-    Hit,
+from mnemesh.client.values import (
     ItemDraft,
-    ItemRecord,
     MemoryChanges,
     MemoryDraft,
-    MemoryRecord,
-    Outcome,
     RecallFilters,
 )
 

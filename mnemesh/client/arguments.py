@@ -1,4 +1,4 @@
-"""Converts client arguments to message fields; invalid ones raise InvalidArgument."""
+"""Converts arguments to the fields of operations; invalid ones raise InvalidArgument."""
 
 from __future__ import annotations
 
@@ -13,10 +13,9 @@ from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast, runtime_check
 import numpy as np
 
 from mnemesh.client.chat import plain_messages, prompt_text
-from mnemesh.client.exceptions import InvalidArgument, UnusableValue
+from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.records import Record
-from mnemesh.client.wire.messages import MAX_CREDIT
-from mnemesh.client.wire.values import ChatMessage
+from mnemesh.client.values import ChatMessage
 
 Moment: TypeAlias = datetime | date | str
 """An aware datetime, a date (in UTC), or either as ISO 8601 text."""
@@ -26,10 +25,10 @@ T = TypeVar("T")
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-def wrong_type(name: str, expected: str, given: object) -> UnusableValue:
+def wrong_type(name: str, expected: str, given: object) -> InvalidArgument:
     """The error for an argument. It names only the value's type, since errors may be logged."""
     found = "a string" if isinstance(given, str) else type(given).__name__
-    return UnusableValue(f"{name}: expected {expected}, not {found}")
+    return InvalidArgument(f"{name}: expected {expected}, not {found}")
 
 
 def as_tuple(given: str | Iterable[str], name: str) -> tuple[str, ...]:
@@ -59,7 +58,7 @@ def convert_each(given: Iterable[Any], name: str, convert: Callable[[Any], T]) -
         try:
             yield convert(entry)
         except InvalidArgument as error:
-            raise UnusableValue(f"{name}[{at}]: {error}") from None
+            raise InvalidArgument(f"{name}[{at}]: {error}") from None
 
 
 def chat_messages(messages: Iterable[Any]) -> tuple[ChatMessage, ...]:
@@ -114,7 +113,15 @@ def time_text(since_1970_ms: int) -> str:
     try:
         return (_EPOCH + timedelta(milliseconds=since_1970_ms)).isoformat()
     except (TypeError, ValueError, OverflowError):
-        raise UnusableValue("a time must be a number of milliseconds within 1970 to 9999") from None
+        raise InvalidArgument(
+            "a time must be a number of milliseconds within 1970 to 9999"
+        ) from None
+
+
+def moment_text(given: Moment | None, name: str, *, day_at: time = time.min) -> str | None:
+    """A time as ISO 8601 text; the arguments are those of `milliseconds`."""
+    since_1970_ms = milliseconds(given, name, day_at=day_at)
+    return None if since_1970_ms is None else time_text(since_1970_ms)
 
 
 def local_time(given: datetime | str | None) -> str | None:
@@ -139,16 +146,11 @@ MemoryRef: TypeAlias = str | bytes | uuid.UUID | HasId
 """The id of a memory, or a result that has one."""
 
 
-def raw_ids(given: MemoryRef | Iterable[MemoryRef], name: str) -> tuple[bytes, ...]:
-    """One memory or several, as the bytes of their ids."""
-    if isinstance(given, str | bytes | uuid.UUID) or hasattr(given, "id"):
-        return (raw_id(cast("MemoryRef", given)),)
-    return tuple(map(raw_id, _iterate(given, name, "a memory id or a list of them")))
-
-
 def id_texts(given: MemoryRef | Iterable[MemoryRef], name: str) -> tuple[str, ...]:
     """One memory or several, as the UUID text of their ids."""
-    return tuple(each.hex() for each in raw_ids(given, name))
+    if isinstance(given, str | bytes | uuid.UUID) or hasattr(given, "id"):
+        return (id_text(cast("MemoryRef", given)),)
+    return tuple(map(id_text, _iterate(given, name, "a memory id or a list of them")))
 
 
 def lifetime_ms(given: Lifetime | None) -> int | None:
@@ -158,13 +160,13 @@ def lifetime_ms(given: Lifetime | None) -> int | None:
     seconds = given.total_seconds() if isinstance(given, timedelta) else given
     if isinstance(seconds, int | float) and 0 < seconds * 1000 < math.inf:
         return max(int(seconds * 1000), 1)
-    raise UnusableValue("ttl_s: expected a positive number of seconds")
+    raise InvalidArgument("ttl_s: expected a positive number of seconds")
 
 
-def lifetime_seconds(given: Lifetime | None) -> int | None:
-    """Convert a TTL to whole seconds, rounding up."""
+def lifetime_seconds(given: Lifetime | None) -> float | None:
+    """Convert a TTL to seconds, at least a millisecond."""
     ms = lifetime_ms(given)
-    return None if ms is None else math.ceil(ms / 1000)
+    return None if ms is None else ms / 1000
 
 
 def json_value(value: Any) -> Any:
@@ -230,31 +232,33 @@ def vector_bytes(given: Any) -> bytes | None:
     try:
         return np.ascontiguousarray(given, dtype="<f4").tobytes()
     except (ValueError, TypeError, OverflowError) as error:
-        raise UnusableValue("vector: expected a sequence of numbers") from error
+        raise InvalidArgument("vector: expected a sequence of numbers") from error
 
 
-def raw_id(given: MemoryRef) -> bytes:
-    """The 16 bytes of a memory's id, which may be UUID text or in a result."""
-    if isinstance(given, bytes):
-        return given
-    if isinstance(given, uuid.UUID):
-        return given.bytes
+def id_text(given: MemoryRef) -> str:
+    """The UUID text of a memory's id, which may be 16 bytes or in a result."""
     try:
-        return uuid.UUID(given if isinstance(given, str) else given.id).bytes
+        if isinstance(given, bytes):
+            return str(uuid.UUID(bytes=given))
+        if isinstance(given, uuid.UUID):
+            return str(given)
+        return str(uuid.UUID(given if isinstance(given, str) else given.id))
     except (ValueError, AttributeError, TypeError) as error:
         raise InvalidArgument("the memory id is not a UUID") from error
 
 
-def check_credit(credit: int) -> None:
-    """Check the `credit` of a subscription."""
-    check_number(credit, "credit")
-    if not 0 < credit <= MAX_CREDIT:
-        raise InvalidArgument(f"credit: expected 1 to {MAX_CREDIT}")
+def in_range(given: int, name: str, least: int, most: int) -> int:
+    """A whole number that the node would move into its bounds without an error."""
+    if isinstance(given, bool) or not isinstance(given, int | Integral):
+        raise wrong_type(name, "a whole number", given)
+    if not least <= given <= most:
+        raise InvalidArgument(f"{name}: expected {least} to {most}")
+    return int(given)
 
 
 def check_number(given: object, name: str) -> None:
-    """Check a number that the client calculates with; the protocol checks all others."""
+    """Check a number that the client calculates with; the node checks all others."""
     if not isinstance(given, Real):
         raise wrong_type(name, "a number", given)
     if not isinstance(given, Integral) and math.isnan(given):
-        raise UnusableValue(f"{name}: expected a number, not NaN")
+        raise InvalidArgument(f"{name}: expected a number, not NaN")

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable
 from contextlib import suppress
 from types import TracebackType
 from typing import Self
 
 from mnemesh.client.address import Addresses
 from mnemesh.client.client import CONNECT_TIMEOUT_S, Client, destination_of
-from mnemesh.client.connection import Connection, Destination, R
+from mnemesh.client.connection import Connection, Destination
 from mnemesh.client.exceptions import Closed
+from mnemesh.client.requests import Request
 from mnemesh.client.wire import messages
-from mnemesh.client.wire.values import Users
 
 
 class AsyncClient(Client):
@@ -36,7 +35,7 @@ class AsyncClient(Client):
         require_user: bool = False,
     ) -> None:
         destination = destination_of(
-            address, agent, token, fingerprint, connect_timeout_s, require_user=require_user
+            address, agent, token, fingerprint, connect_timeout_s, require_user
         )
         self._connections = LoopConnections(destination)
         super().__init__(self._connections)
@@ -97,19 +96,9 @@ class LoopConnections:
         task.add_done_callback(ended)
         return connection
 
-    async def request(
-        self,
-        make: Callable[[int], messages.NumberedRequest],
-        kind: type[R],
-        *,
-        is_repeatable: bool = True,
-        users: Users | None = None,
-        agent: bytes | None = None,
-    ) -> R:
+    async def request(self, request: Request) -> messages.Result:
         """See `Connection.request`."""
-        return await self.current().request(
-            make, kind, is_repeatable=is_repeatable, users=users, agent=agent
-        )
+        return await self.current().request(request)
 
     async def disconnect(self) -> None:
         """Close the connection of this event loop; its next call opens another."""

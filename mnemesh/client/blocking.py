@@ -5,9 +5,8 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Awaitable, Callable, Iterable
-from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Never, Self, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, cast, overload
 
 from mnemesh.client.address import Addresses
 from mnemesh.client.arguments import Lifetime, Moment, check_number
@@ -19,15 +18,14 @@ from mnemesh.client.client import (
 )
 from mnemesh.client.deliveries import Deliveries as Deliveries
 from mnemesh.client.exceptions import Closed
-from mnemesh.client.invocation import invoke
+from mnemesh.client.invocation import watch_request
 from mnemesh.client.projects import TICKET_TTL_S, Project, ProjectAgent, welcome_of
 from mnemesh.client.recall_filters import FiltersLike
 from mnemesh.client.results import Delivery, Removal
-from mnemesh.client.watching import watch_request
 from mnemesh.client.wire import messages
-from mnemesh.client.wire.values import Users
+from mnemesh.client.wire.messages import Users
 from mnemesh.generated.blocking_calls import BlockingCalls
-from mnemesh.generated.blocking_operations import BlockingApi
+from mnemesh.generated.operations import BlockingApi
 
 if TYPE_CHECKING:
     from mnemesh import types
@@ -51,14 +49,9 @@ class BlockingClient(BlockingCalls):
         fingerprint: str | None = None,
         connect_timeout_s: float = CONNECT_TIMEOUT_S,
         require_user: bool = False,
-        place: str | Path | None = None,
-        patience_s: float | None = None,
-        **unknown: Never,
     ) -> None:
-        for name in unknown:
-            raise TypeError(f"BlockingClient() got an unexpected keyword argument {name!r}")
         self._destination = destination_of(
-            address, agent, token, fingerprint, connect_timeout_s, place, patience_s, require_user
+            address, agent, token, fingerprint, connect_timeout_s, require_user
         )
         self._users: Users | None = None
         self._agent: ProjectAgent | None = None
@@ -82,7 +75,7 @@ class BlockingClient(BlockingCalls):
         """All operations of the node, such as `client.api.list_agents()`."""
 
         def blocking(*call: Any, is_read: bool) -> Any:
-            return self._call(lambda client: invoke(client._connection, *call, is_read=is_read))
+            return self._call(lambda client: client._invoke(*call, is_read=is_read))
 
         return BlockingApi(blocking)
 
@@ -173,14 +166,14 @@ class BlockingClient(BlockingCalls):
         None: it never stops. If a busy consumer makes the client ask the node for deliveries,
         the node has at least 0.25 s to answer.
         """
-        request = watch_request(
-            after, credit, about, filters, everything=everything, removals=removals
-        )
         wait_s = math.inf if idle_s is None else idle_s
         check_number(wait_s, "idle_s")
         route = self._route()
-        client = Client(route, self._users, self._agent)
-        return Deliveries(route, client._watching_users(), request, wait_s, client._agent_id)
+        actor = Client(route, self._users, self._agent)._actor
+        request = watch_request(
+            route, actor, after, credit, about, filters, everything=everything, removals=removals
+        )
+        return Deliveries(route, request, wait_s)
 
     def _call(self, work: Callable[[Client], Awaitable[T]]) -> T:
         """Run a method of `Client` in this thread; it awaits only requests, which block here."""

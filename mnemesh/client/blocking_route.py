@@ -2,33 +2,27 @@
 
 The calling thread sends its request and reads the reply itself, on a socket from a pool. Handing
 the call to an event loop in another thread would cost several times as much, and would not work
-under gevent. Requests are repeated by the same rules as in `connection.py`.
+under gevent.
 """
 
 from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable
 
-from mnemesh.client.attempts import Attempts, may_store
-from mnemesh.client.backoff import RETRY_LIMIT_S, Backoff
 from mnemesh.client.blocking_socket import REQUEST_ID, BlockingSocket
 from mnemesh.client.connection import (
     Connection,
     Destination,
-    R,
     interrupted,
-    may_repeat,
-    request_frame,
 )
-from mnemesh.client.dialing import is_permanent
+from mnemesh.client.dialing import is_permanent, refusal
 from mnemesh.client.exceptions import ClientError, Closed, ProtocolError
 from mnemesh.client.loop_thread import LoopThread
 from mnemesh.client.repeatable import TRANSIENT
+from mnemesh.client.requests import Request
 from mnemesh.client.socket_pool import SocketPool
 from mnemesh.client.wire import messages
-from mnemesh.client.wire.values import Users
 
 
 class BlockingRoute:
@@ -48,23 +42,9 @@ class BlockingRoute:
         """The connection of `loop`."""
         return self.loop.connection
 
-    async def request(
-        self,
-        make: Callable[[int], messages.NumberedRequest],
-        kind: type[R],
-        *,
-        is_repeatable: bool = True,
-        users: Users | None = None,
-        agent: bytes | None = None,
-    ) -> R:
+    async def request(self, request: Request) -> messages.Result:
         """See `Connection.request`."""
-        call = _Call(self, make(REQUEST_ID), users, agent, is_repeatable)
-        reply = call.send_until_answered()
-        if isinstance(reply, kind):
-            return reply
-        if isinstance(reply, messages.Failed):
-            raise self.destination.refusal(reply)
-        raise ProtocolError("the reply does not match the request")
+        return _Call(self, request).send_until_answered()
 
     def close(self) -> None:
         """Close all connections; calls in other threads raise Closed. Idempotent."""
@@ -75,69 +55,56 @@ class BlockingRoute:
 class _Call:
     """One request, with all attempts to send it."""
 
-    def __init__(
-        self,
-        route: BlockingRoute,
-        request: messages.NumberedRequest,
-        users: Users | None,
-        agent: bytes | None,
-        is_repeatable: bool,
-    ) -> None:
+    def __init__(self, route: BlockingRoute, request: Request) -> None:
         self._pool = route.pool
         self._destination = route.destination
-        self._frame = request_frame(request, users, agent)
-        self._attempts = Attempts() if may_store(request) else None
-        self._is_repeatable = is_repeatable
-        self._may_send_again = True
-        self._backoff: Backoff | None = None
+        self._request = request
         self._began = time.monotonic()
+        self._attempts = route.destination.attempts(request, self._began)
+        self._may_send_again = True
 
-    def send_until_answered(self) -> messages.Reply:
-        """The node's final reply. Raises ClientError if the node stays unavailable."""
+    def send_until_answered(self) -> messages.Result:
+        """Raises the node's refusal, and ClientError if the node stays unavailable."""
         while True:
             try:
                 reply = self._pool.lend(self._send_once)
             except ClientError as error:
-                if self._pool.is_closed:
-                    raise Closed from None
-                if is_permanent(error) or not self._may_send_again:
-                    raise
-                backoff = self._backoff_from(self._began)
-                if backoff.is_over(time.monotonic()):
-                    raise
-                time.sleep(backoff.next_pause_s())
+                self._pause_or_raise(error)
                 continue
-            if not isinstance(reply, messages.Late):
+            if isinstance(reply, messages.Result):
                 return reply
-            self._destination.node_time = reply.time
-            if self._attempts is None or not self._attempts.begin_anew():
-                return reply
+            if not isinstance(reply, messages.Failed):
+                raise ProtocolError("the reply does not match the request")
+            if not self._destination.may_begin_anew(reply, self._attempts):
+                raise refusal(reply)
+
+    def _pause_or_raise(self, error: ClientError) -> None:
+        if self._pool.is_closed:
+            raise Closed from None
+        if is_permanent(error) or not self._may_send_again:
+            raise error
+        self._attempts.note_outage(self._began)  # no connection could be opened since then
+        if (pause_s := self._attempts.next_pause_s(time.monotonic())) is None:
+            raise error
+        time.sleep(pause_s)
 
     def _send_once(self, opened: BlockingSocket) -> messages.Reply:
         """Raises ClientError if the connection breaks, or if its process does not serve."""
-        frame = self._frame
-        if self._attempts is not None:
-            frame = self._attempts.frame(frame, self._destination.node_time)
+        attempts = self._attempts
+        frame = self._request.frame(REQUEST_ID, attempts, self._destination.node_time)
         try:
             reply = opened.exchange(frame)
         except ClientError as error:
-            self._note_outage(may_send_again=self._is_repeatable)
-            if error.retryable and not self._is_repeatable:
+            self._note_outage(may_send_again=attempts.is_repeatable)
+            if error.retryable and not attempts.is_repeatable:
                 raise interrupted(opened.address) from None
             raise
         if isinstance(reply, messages.Failed) and reply.code in TRANSIENT:
-            self._note_outage(may_send_again=may_repeat(reply, self._is_repeatable))
-            raise self._destination.refusal(reply)
+            self._note_outage(may_send_again=attempts.may_follow(reply.code))
+            raise refusal(reply)
         return reply
 
     def _note_outage(self, *, may_send_again: bool) -> None:
         self._may_send_again = may_send_again
-        self._backoff_from(time.monotonic())  # however long the request has been running
+        self._attempts.note_outage(time.monotonic())  # however long the request has been running
         self._pool.close_idle()  # they lead to the same process
-
-    def _backoff_from(self, outage_began: float) -> Backoff:
-        """The call's backoff; `connect_timeout_s` counts from its first outage."""
-        if self._backoff is None:
-            deadline = outage_began + self._destination.timeout_s
-            self._backoff = Backoff(min(deadline, self._began + RETRY_LIMIT_S.get()))
-        return self._backoff

@@ -16,6 +16,7 @@ from typing import Final
 
 import mnemesh.client.dialing as dialing  # `from mnemesh.client` would import the whole package
 from mnemesh.client.address import NodeAddress
+from mnemesh.client.attempts import HEAD_START_S, READY_S
 from mnemesh.client.connection import PING_S, SILENCE_S, WATCH_S, Destination
 from mnemesh.client.exceptions import ClientError, ProtocolError, Refused
 from mnemesh.client.repeatable import TRANSIENT
@@ -38,7 +39,6 @@ class BlockingSocket:
         timeout_s: float,
     ) -> None:
         self.address = address
-        self.version = messages.VERSION  # of the protocol, once the node has answered
         self._destination = destination
         self._socket = connected
         self._socket.setblocking(False)  # a socket's own timeout costs a system call at each use
@@ -61,8 +61,7 @@ class BlockingSocket:
         if self._has_failover:
             self.check_ready()
         self._destination.greeted(self.address, welcome)
-        self.version = welcome.version
-        self._timeout_s = dialing.READY_S if self._has_failover else SILENCE_S
+        self._timeout_s = READY_S if self._has_failover else SILENCE_S
 
     def check_ready(self) -> None:
         """Raise ClientError unless the process serves, which includes its database."""
@@ -113,7 +112,7 @@ class BlockingSocket:
             if reply.id == REQUEST_ID:
                 return reply
             if isinstance(reply, messages.Failed) and reply.id == 0:
-                raise self._destination.refusal(reply)
+                raise dialing.refusal(reply)
 
     def shut_down(self) -> None:
         """End the connection from any thread; a thread that is waiting on it wakes up."""
@@ -159,7 +158,7 @@ class BlockingSocket:
             self._check_alive()
             self._until_ping_s = self._ping_interval_s
             self._unanswered_pings += 1
-            self.send(encode(messages.Ping(REQUEST_ID + self._unanswered_pings)))
+            self.send(encode(messages.ping(REQUEST_ID + self._unanswered_pings)))
 
     def _check_alive(self) -> None:
         """Raise ClientError if the unanswered pings mean that the process no longer serves."""
@@ -167,7 +166,7 @@ class BlockingSocket:
             raise dialing.no_answer(self.address, SILENCE_S)
         if self._has_failover and self._unanswered_pings:
             try:
-                _open(self._destination, self.address, dialing.READY_S).close()
+                _open(self._destination, self.address, READY_S).close()
             except ClientError as error:
                 if error.code in TRANSIENT:  # other refusals show that it is alive
                     raise
@@ -191,7 +190,7 @@ def dial(destination: Destination) -> BlockingSocket:
     if len(destination.addresses) == 1:
         return _open(destination, destination.addresses[0], dialing.CONNECT_S)
     faults: dict[NodeAddress, ClientError] = {}
-    for timeout_s in (dialing.HEAD_START_S, dialing.READY_S):
+    for timeout_s in (HEAD_START_S, READY_S):
         for address in destination.addresses:
             try:
                 return _open(destination, address, timeout_s)
@@ -203,19 +202,13 @@ def dial(destination: Destination) -> BlockingSocket:
 
 
 def _open(destination: Destination, address: NodeAddress, timeout_s: float) -> BlockingSocket:
-    """Connect with the newest protocol version that the node accepts."""
-    hello = destination.hello
-    while True:
-        opened = BlockingSocket(destination, address, _connect(address, timeout_s), timeout_s)
-        try:
-            opened.greet(hello)
-            return opened
-        except BaseException as error:
-            opened.close()
-            older = dialing.older_hello(hello, error) if isinstance(error, Refused) else None
-            if older is None:
-                raise
-            hello = older
+    opened = BlockingSocket(destination, address, _connect(address, timeout_s), timeout_s)
+    try:
+        opened.greet(destination.hello)
+    except BaseException:
+        opened.close()
+        raise
+    return opened
 
 
 def _connect(address: NodeAddress, timeout_s: float) -> socket.socket:

@@ -33,15 +33,15 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import datetime, time
 from functools import partial
-from pathlib import Path
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, cast, overload
 
 import anyio
-import msgspec
 from anyio.lowlevel import checkpoint
 
 from mnemesh.client.address import Addresses, resolve_addresses
+from mnemesh.client.answers import History, Recalled, Stored, StoredBatch
+from mnemesh.client.api_fields import filter_fields
 from mnemesh.client.arguments import (
     Lifetime,
     MemoryRef,
@@ -50,70 +50,52 @@ from mnemesh.client.arguments import (
     chat_messages,
     check_number,
     convert_each,
+    id_text,
     id_texts,
-    json_text,
-    lifetime_ms,
+    in_range,
+    lifetime_seconds,
     local_time,
-    milliseconds,
-    raw_id,
-    raw_ids,
+    moment_text,
     user_text,
-    vector_bytes,
     wrong_type,
 )
-from mnemesh.client.connection import (
-    Connection,
-    Destination,
-    Route,
-    SubscriptionState,
-    UserConnection,
-    checked_frame,
-)
-from mnemesh.client.conversations import (
-    BLOCK,
-    VISITOR,
-    Use,
-    acting_user,
-    check_missing_user,
-    is_without_user,
-)
+from mnemesh.client.connection import Connection, Destination, Route, SubscriptionState
+from mnemesh.client.conversations import acting_user
 from mnemesh.client.drafts import DraftLike, as_memory_draft
 from mnemesh.client.exceptions import InvalidArgument
-from mnemesh.client.invocation import invoke
+from mnemesh.client.invocation import invoke, watch_request
 from mnemesh.client.item_calls import ItemCalls
 from mnemesh.client.projects import Project, ProjectAgent, find_or_create, welcome_of
-from mnemesh.client.recall_filters import FiltersLike, as_filters
+from mnemesh.client.recall_filters import FiltersLike
+from mnemesh.client.records import decode
+from mnemesh.client.requests import Actor, Request
 from mnemesh.client.results import (
     Answer,
     Deleted,
     Delivery,
     Forgotten,
     FoundMany,
+    HistoryEntry,
     ListedPage,
+    MemoryRecord,
+    Outcome,
     Remembered,
     Removal,
     StoredConversation,
 )
-from mnemesh.client.session_calls import SessionCalls
-from mnemesh.client.watching import News, result_of, watch_request
-from mnemesh.client.wire import messages, values
-from mnemesh.client.wire.messages import MessagesRemembered, RememberMessages
-from mnemesh.client.wire.readable import RawIds
-from mnemesh.client.wire.values import (
-    DEFAULT_VISIBILITY,
-    HistoryEntry,
-    MemoryDraft,
-    MemoryRecord,
-    Outcome,
-    RecallFilters,
-)
+from mnemesh.client.session_calls import SessionCalls, message_fields
+from mnemesh.client.values import DEFAULT_VISIBILITY, Default
+from mnemesh.client.watching import News, result_of
+from mnemesh.client.wire import messages
+from mnemesh.client.wire.messages import Users
 from mnemesh.generated.operations import Api
 
 if TYPE_CHECKING:
     from mnemesh import types
 
 CONNECT_TIMEOUT_S: Final = 30.0
-_GENERAL: Final = values.Users()
+MAX_EVENTS: Final = 1_000
+"""Maximum events per page of a history."""
 
 
 @asynccontextmanager
@@ -125,8 +107,6 @@ async def open_client(
     fingerprint: str | None = None,
     connect_timeout_s: float = CONNECT_TIMEOUT_S,
     require_user: bool = False,
-    place: str | Path | None = None,
-    patience_s: float | None = None,
 ) -> AsyncIterator[Client]:
     """Open a client for an `async with` block; it connects at the first call.
 
@@ -142,12 +122,11 @@ async def open_client(
     `require_user`: every call that stores or reads memories and has no user raises UserRequired,
     unless it is inside `without_user()`. By default only writes do, once there has been a user.
     Projects, their agents and adapters inherit it.
-    `place` and `patience_s` are earlier names of `address` and `connect_timeout_s`.
 
     Raises InvalidArgument for a wrong address.
     """
     destination = destination_of(
-        address, agent, token, fingerprint, connect_timeout_s, place, patience_s, require_user
+        address, agent, token, fingerprint, connect_timeout_s, require_user
     )
     connection = Connection(destination)
     single: BaseException | None = None
@@ -170,30 +149,28 @@ def destination_of(
     token: str | None,
     fingerprint: str | None,
     connect_timeout_s: float | None,
-    place: str | Path | None = None,
-    patience_s: float | None = None,
     require_user: bool = False,
 ) -> Destination:
     """Check the arguments of `open_client`. Raises InvalidArgument."""
-    if place is not None:
-        if address is not None:
-            raise InvalidArgument("address and place cannot be combined")
-        address = place
     if connect_timeout_s is None:
         connect_timeout_s = CONNECT_TIMEOUT_S
-    if patience_s is not None:
-        if connect_timeout_s != CONNECT_TIMEOUT_S:
-            raise InvalidArgument("connect_timeout_s and patience_s cannot be combined")
-        connect_timeout_s = patience_s
     check_number(connect_timeout_s, "connect_timeout_s")
     if not isinstance(fingerprint, str | None):
         raise wrong_type("fingerprint", "a string", fingerprint)
     if not isinstance(require_user, bool):
         raise wrong_type("require_user", "True or False", require_user)
-    hello = messages.Hello(messages.VERSION, agent, token or os.environ.get("MNEMESH_TOKEN"))
-    checked_frame(hello)
+    hello = _hello(agent, token or os.environ.get("MNEMESH_TOKEN"))
     addresses = resolve_addresses(address, fingerprint)
     return Destination(addresses, hello, connect_timeout_s, require_user=require_user)
+
+
+def _hello(agent: str | None, token: str | None) -> messages.Hello:
+    for name, value, most in (("agent", agent, 512), ("token", token, 8_192)):
+        if not isinstance(value, str | None):
+            raise wrong_type(name, "a string", value)
+        if value is not None and (len(value) > most or not value.isprintable()):
+            raise InvalidArgument(f"{name}: expected at most {most} printable characters")
+    return messages.Hello(messages.VERSION, agent, token)
 
 
 class Client(ItemCalls, SessionCalls):
@@ -202,16 +179,13 @@ class Client(ItemCalls, SessionCalls):
     def __init__(
         self,
         connection: Route,
-        users: values.Users | None = None,
+        users: Users | None = None,
         agent: ProjectAgent | None = None,
     ) -> None:
         self._shared = connection
         self._users = users
         self._agent = agent
-        self._agent_id = None if agent is None else agent.raw_id
-        self._connection: Route | UserConnection = connection
-        if users is not None or agent is not None:
-            self._connection = UserConnection(connection, users, self._agent_id)
+        self._actor = Actor(None if agent is None else agent.raw_id, users)
 
     def for_user(self, user_id: str, *, include_general: bool = True) -> Client:
         """A client whose every call acts for one end user, and cannot name another.
@@ -219,58 +193,33 @@ class Client(ItemCalls, SessionCalls):
         It stores memories for that user, and sees those and, with `include_general`, the global
         ones without a user. It shares this client's connection, so it needs no closing.
         """
-        users = self._chosen("read", user_text(user_id), include_general)
-        return Client(self._shared, users, self._agent)
+        acting_user(self._named(user_text(user_id)), "read", all_users=False)
+        sees_general = include_general and (self._users is None or self._users.include_general)
+        return Client(self._shared, Users(user_id, bool(sees_general)), self._agent)
 
     @property
     def user_id(self) -> str | None:
         """The end user to whom `for_user` has bound this client, if any."""
         return None if self._users is None else self._users.user_id
 
-    def _chosen(
-        self, use: Use, user_id: str | None, general: bool = True, all_users: bool = False
-    ) -> values.Users:
-        """The users of a call, from its arguments, this client and the conversation around it."""
-        known = self._users or values.Users()
+    def _named(self, user_id: str | None, all_users: bool = False) -> str | None:
+        """The `user_id` of a call. Raises InvalidArgument if this client cannot act for it."""
         if user_id is not None:
             user_text(user_id)
-        if known.user_id is not None and (all_users or user_id not in (None, known.user_id)):
+        if self.user_id is not None and (all_users or user_id not in (None, self.user_id)):
             raise InvalidArgument("this client is bound to one user, and cannot act for another")
-        named = user_id or known.user_id
-        acting = acting_user(named, use, all_users=all_users)
-        is_general = acting is None and use != "read" and is_without_user()
-        return values.Users(acting, general and known.include_general, all_users, is_general)
+        return user_id
 
-    def _watching_users(self) -> values.Users | None:
-        """The users of a subscription that begins now."""
-        route = self._for("read")
-        return route.users if isinstance(route, UserConnection) else None
-
-    def _for(
-        self,
-        use: Use,
-        user_id: str | None = None,
-        general: bool = True,
-        all_users: bool = False,
-        *,
-        drafts: Sequence[MemoryDraft] = (),
-    ) -> Route | UserConnection:
-        """The route of a call for its users. `drafts` may each name their own."""
-        route = self._connection
-        users = self._users
-        if user_id is not None or not general or all_users or BLOCK.get() is not None:
-            users = self._chosen(use, user_id, general, all_users)
-            has_choice = users != _GENERAL
-            route = UserConnection(self._shared, users if has_choice else None, self._agent_id)
-        is_for_nobody = users is None or users.user_id in (None, VISITOR)
-        if is_for_nobody and not (drafts and all(each.user_id for each in drafts)):
-            check_missing_user(use, is_required=route.destination.require_user)
-        return route
+    async def _invoke(
+        self, operation: str, kind: Any, fields: Mapping[str, Any], *, is_read: bool = False
+    ) -> Any:
+        """Call an operation; every method of the client ends here."""
+        return await invoke(self._shared, self._actor, operation, kind, fields, is_read=is_read)
 
     @property
     def api(self) -> Api:
         """All operations of the node, such as `await client.api.list_agents()`."""
-        return Api(partial(invoke, self._connection))
+        return Api(self._invoke)
 
     @property
     def node(self) -> messages.Welcome | None:
@@ -401,38 +350,35 @@ class Client(ItemCalls, SessionCalls):
         """
         if facts is not None and not isinstance(facts, Mapping):
             raise wrong_type("facts", "a dict", facts)
-        if questions := as_tuple(hints, "hints"):
-            facts = {**(facts or {}), "hints": questions}
-        draft = MemoryDraft(
-            content=content,
-            project=project,
-            type=type,
-            tags=as_tuple(tags, "tags"),
-            who=who,
-            importance=importance,
-            pinned=pinned,
-            visibility=visibility,
-            scope=scope,
-            source_type=source_type,
-            source_id=source_id,
-            idempotency_key=idempotency_key,
-            ttl_ms=lifetime_ms(ttl_s),
-            created_ms=milliseconds(created_at),
-            vector=vector_bytes(vector),
-            metadata=json_text(metadata),
-            sequence=sequence,
-            position=position,
-            replaces=id_texts(replaces, "replaces"),
-            scrub=scrub,
-        )
-        facts_text = json_text(facts, "facts")
-        reply = await self._for("store", user_id).request(
-            lambda number: messages.Remember(number, draft, facts_text),
-            messages.Remembered,
-        )
-        return Remembered(
-            reply.memory, reply.deduped, reply.merged, reply.operations, reply.scrubbed
-        )
+        fields = {
+            "content": content,
+            "user_id": self._named(user_id),
+            "project": project,
+            "type": type,
+            "tags": as_tuple(tags, "tags") or None,
+            "who": who,
+            "importance": importance,
+            "pinned": pinned,
+            "visibility": _chosen(visibility),
+            "scope": scope,
+            "source_type": source_type,
+            "source_id": source_id,
+            "idempotency_key": idempotency_key,
+            "ttl_seconds": lifetime_seconds(ttl_s),
+            "created_at": moment_text(created_at, "created_at"),
+            "vector": vector,
+            "metadata": metadata,
+            "sequence": sequence,
+            "position": position,
+            "replaces": id_texts(replaces, "replaces") or None,
+            "facts": facts,
+            "hints": as_tuple(hints, "hints") or None,
+            "scrub": scrub,
+        }
+        result: bytes = await self._invoke("remember", bytes, fields)
+        stored: Stored = decode(result, Stored)
+        memory = decode(result, MemoryRecord)
+        return Remembered(memory, stored.deduped, stored.merged, stored.operations, stored.scrubbed)
 
     async def remember_batch(
         self, drafts: Iterable[DraftLike], *, user_id: str | None = None
@@ -443,10 +389,9 @@ class Client(ItemCalls, SessionCalls):
         and `hints`. A value of the wrong type raises InvalidArgument, and nothing is stored.
         """
         given = tuple(convert_each(drafts, "drafts", as_memory_draft))
-        reply = await self._for("store", user_id, drafts=given).request(
-            lambda number: messages.RememberBatch(number, given), messages.BatchRemembered
-        )
-        return reply.outcomes
+        fields = {"memories": given, "user_id": self._named(user_id), "brief": True}
+        batch: StoredBatch = await self._invoke("remember_batch", StoredBatch, fields)
+        return batch.results
 
     async def remember_messages(
         self,
@@ -472,29 +417,20 @@ class Client(ItemCalls, SessionCalls):
         `visibility`: if you leave it out, `private` for an end user and `global` otherwise.
         `scrub`: with False, credentials and `<private>` text are stored too.
         """
-        given = chat_messages(messages)
-        draft = MemoryDraft(
-            content="",
-            sequence=sequence,
-            position=position,
-            project=project,
-            tags=as_tuple(tags, "tags"),
-            visibility=visibility,
-            metadata=json_text(metadata),
-            ttl_ms=lifetime_ms(ttl_s),
-            scrub=scrub,
-        )
-        reply = await self._for("store", user_id).request(
-            lambda number: RememberMessages(number, draft, given),
-            MessagesRemembered,
-        )
-        return StoredConversation(
-            reply.sequence,
-            reply.next_position,
-            RawIds(reply.memories),
-            reply.deduped,
-            reply.scrubbed,
-        )
+        fields = {
+            "messages": [message_fields(each, each.content) for each in chat_messages(messages)],
+            "user_id": self._named(user_id),
+            "sequence": sequence,
+            "position": position,
+            "project": project,
+            "tags": as_tuple(tags, "tags"),
+            "visibility": _chosen(visibility),
+            "metadata": metadata,
+            "ttl_seconds": lifetime_seconds(ttl_s),
+            "scrub": scrub,
+        }
+        stored: StoredConversation = await self._invoke("remember", StoredConversation, fields)
+        return stored
 
     async def recall(
         self,
@@ -529,40 +465,43 @@ class Client(ItemCalls, SessionCalls):
         `user_id`, `include_general`: see `for_user`. `all_users`: search the memories of every
         user, which needs that permission.
         """
-        conditions = as_filters(filters)
+        conditions = filter_fields(filters)
         if as_of is not None:
-            at = milliseconds(as_of, "as_of", day_at=time.max)
-            conditions = msgspec.structs.replace(conditions or RecallFilters(), as_of_ms=at)
-        options = limit, fast, superseded, conditions, deadline_ms, reach, around, local_time(now)
-        raw = vector_bytes(vector)
-        reply = await self._for("read", user_id, include_general, all_users).request(
-            lambda number: messages.Recall(number, query, raw, *options, explain),
-            messages.Answer,
-        )
-        found = reply.hits, reply.degraded, reply.weak
-        if isinstance(reply, messages.GraphAnswer):
-            neighbours = reply.around if isinstance(reply, messages.AroundAnswer) else ()
-            signals = reply.signals if isinstance(reply, messages.ExplainedAnswer) else ()
-            return Answer(*found, reply.mesh, reply.constraints, reply.claims, neighbours, signals)
-        return Answer(*found, reply.mesh if isinstance(reply, messages.MeshAnswer) else None)
+            conditions["as_of"] = moment_text(as_of, "as_of", day_at=time.max)
+        if deadline_ms is not None:
+            in_range(deadline_ms, "deadline_ms", 1, 60_000)
+        fields = {
+            "query": query,
+            "user_id": self._named(user_id, all_users),
+            "include_general": None if include_general else False,
+            "all_users": all_users or None,
+            "vector": vector,
+            "limit": in_range(limit, "limit", 1, 50),
+            "fast": fast,
+            "include_superseded": superseded,
+            "filters": conditions or None,
+            "deadline_ms": deadline_ms,
+            "reach": reach,
+            "around": in_range(around, "around", 0, 3) or None,
+            "now": local_time(now),
+            "explain": explain,
+        }
+        found: Recalled = await self._invoke("recall", Recalled, fields)
+        return found.answer(asks_mesh=reach not in (None, "local"), with_around=around > 0)
 
     async def get(self, memory_id: MemoryRef, *, user_id: str | None = None) -> MemoryRecord:
         """One memory. Raises Refused with code `not_found`."""
-        raw = raw_id(memory_id)
-        found = await self._for("read", user_id).request(
-            lambda number: messages.Get(number, raw), messages.Found
-        )
-        return found.memory
+        fields = {"id": id_text(memory_id), "user_id": self._named(user_id)}
+        memory: MemoryRecord = await self._invoke("get", MemoryRecord, fields, is_read=True)
+        return memory
 
     async def get_many(
         self, memory_ids: Iterable[MemoryRef], *, user_id: str | None = None
     ) -> FoundMany:
         """Up to 200 memories by id; those that the agent cannot read are in `missing_ids`."""
-        raw = raw_ids(memory_ids, "memory_ids")
-        reply = await self._for("read", user_id).request(
-            lambda number: messages.GetMany(number, raw), messages.FoundMany
-        )
-        return FoundMany(reply.memories, RawIds(reply.missing))
+        fields = {"ids": id_texts(memory_ids, "memory_ids"), "user_id": self._named(user_id)}
+        found: FoundMany = await self._invoke("get_many", FoundMany, fields)
+        return found
 
     async def list(
         self,
@@ -578,11 +517,15 @@ class Client(ItemCalls, SessionCalls):
 
         `filters`: as for `recall`. `limit`: 1 to 200. `cursor`: from the previous page.
         """
-        conditions = as_filters(filters)
-        reply = await self._for("read", user_id, include_general, all_users).request(
-            lambda number: messages.List(number, conditions, limit, cursor), messages.Listed
-        )
-        return ListedPage(reply.memories, reply.cursor)
+        fields = filter_fields(filters) | {
+            "user_id": self._named(user_id, all_users),
+            "include_general": None if include_general else False,
+            "all_users": all_users or None,
+            "limit": in_range(limit, "limit", 1, 200),
+            "cursor": cursor,
+        }
+        page: ListedPage = await self._invoke("list", ListedPage, fields, is_read=True)
+        return page
 
     async def modify(
         self,
@@ -605,24 +548,22 @@ class Client(ItemCalls, SessionCalls):
         With `if_version`, only if that is still its version, else it raises Refused with the code
         `version_conflict`. See MemoryChanges for the fields.
         """
-        raw = raw_id(memory_id)
-        changes = values.MemoryChanges(
-            content=content,
-            type=type,
-            tags=None if tags is None else as_tuple(tags, "tags"),
-            add_tags=as_tuple(add_tags, "add_tags"),
-            remove_tags=as_tuple(remove_tags, "remove_tags"),
-            importance=importance,
-            pinned=pinned,
-            visibility=visibility,
-            metadata=json_text(metadata),
-        )
-        found = await self._for("change", user_id).request(
-            lambda number: messages.Modify(number, raw, changes, if_version),
-            messages.Found,
-            is_repeatable=if_version is None,
-        )
-        return found.memory
+        fields = {
+            "id": id_text(memory_id),
+            "user_id": self._named(user_id),
+            "content": content,
+            "type": type,
+            "tags": None if tags is None else as_tuple(tags, "tags"),
+            "add_tags": as_tuple(add_tags, "add_tags") or None,
+            "remove_tags": as_tuple(remove_tags, "remove_tags") or None,
+            "importance": importance,
+            "pinned": pinned,
+            "visibility": visibility,
+            "metadata": metadata,
+            "if_version": if_version,
+        }
+        memory: MemoryRecord = await self._invoke("modify", MemoryRecord, fields)
+        return memory
 
     async def delete(
         self,
@@ -634,19 +575,15 @@ class Client(ItemCalls, SessionCalls):
 
         Peers delete their copies at once.
         """
-        raw = tuple(each for given in memory_ids for each in raw_ids(given, "memory_ids"))
-        reply = await self._for("change", user_id).request(
-            lambda number: messages.Delete(number, raw, reason), messages.Deleted
-        )
-        return Deleted(RawIds(reply.deleted), RawIds(reply.already))
+        fields = {"ids": _all_ids(memory_ids), "reason": reason, "user_id": self._named(user_id)}
+        done: Deleted = await self._invoke("delete", Deleted, fields)
+        return done
 
     async def recover(self, memory_id: MemoryRef, *, user_id: str | None = None) -> MemoryRecord:
         """Restore a deleted memory and return it."""
-        raw = raw_id(memory_id)
-        found = await self._for("change", user_id).request(
-            lambda number: messages.Recover(number, raw), messages.Found, is_repeatable=False
-        )
-        return found.memory
+        fields = {"id": id_text(memory_id), "user_id": self._named(user_id)}
+        memory: MemoryRecord = await self._invoke("recover", MemoryRecord, fields)
+        return memory
 
     async def forget(
         self,
@@ -655,11 +592,9 @@ class Client(ItemCalls, SessionCalls):
         user_id: str | None = None,
     ) -> Forgotten:
         """Delete memories permanently, on this node and on every peer."""
-        raw = tuple(each for given in memory_ids for each in raw_ids(given, "memory_ids"))
-        reply = await self._for("change", user_id).request(
-            lambda number: messages.Forget(number, raw, reason), messages.Forgotten
-        )
-        return Forgotten(RawIds(reply.forgotten), RawIds(reply.already))
+        fields = {"ids": _all_ids(memory_ids), "reason": reason, "user_id": self._named(user_id)}
+        done: Forgotten = await self._invoke("forget", Forgotten, fields)
+        return done
 
     async def erase_user(
         self,
@@ -691,8 +626,9 @@ class Client(ItemCalls, SessionCalls):
         `dry_run`: only count what would be erased. `wait=False` returns once the erasure has begun.
         `api.erase_user` has further options.
         """
+        erased = acting_user(self._named(user_id) or self.user_id, "change", all_users=False)
         return await self.api.erase_user(
-            user_text(self._chosen("change", user_id).user_id),
+            user_text(erased),
             basis=cast("Any", basis),
             by=by,
             request_date=request_date,
@@ -707,16 +643,19 @@ class Client(ItemCalls, SessionCalls):
         self, memory_id: MemoryRef, *, user_id: str | None = None
     ) -> Sequence[HistoryEntry]:
         """The events of a memory, oldest first, also of a forgotten one."""
-        raw = raw_id(memory_id)
-        reply = await self._for("read", user_id).request(
-            lambda number: messages.History(number, raw), messages.Events
-        )
-        return reply.events
+        fields = {"id": id_text(memory_id), "user_id": self._named(user_id), "limit": MAX_EVENTS}
+        page: History = await self._invoke("history", History, fields, is_read=True)
+        events = page.events
+        while page.next_cursor is not None:
+            fields["cursor"] = page.next_cursor
+            page = await self._invoke("history", History, fields, is_read=True)
+            events += page.events
+        return events
 
     async def ping(self) -> float:
         """The round-trip time in seconds."""
         started = perf_counter()
-        await self._shared.request(messages.Ping, messages.Pong)
+        await self._shared.request(Request("health"))
         return perf_counter() - started
 
     @overload
@@ -773,19 +712,32 @@ class Client(ItemCalls, SessionCalls):
         A delivery that has waited in this process for more than about 0.1 s is read from the node
         again, so a busy consumer does not get what was erased, forgotten or deleted meanwhile.
         """
-        subscription = self._subscribe(
-            watch_request(after, credit, about, filters, everything=everything, removals=removals)
+        request = watch_request(
+            self._shared,
+            self._actor,
+            after,
+            credit,
+            about,
+            filters,
+            everything=everything,
+            removals=removals,
         )
+        connection = self._shared.current()
+        subscription = Subscription[Any](connection, connection.subscribe(request))
         try:
             await subscription.ready()
             yield subscription
         finally:
             subscription.end()
 
-    def _subscribe(self, request: messages.Watch) -> Subscription[Any]:
-        connection = self._shared.current()
-        state = connection.subscribe(request, self._watching_users(), self._agent_id)
-        return Subscription(connection, state)
+
+def _chosen(visibility: str | None) -> str | None:
+    """The visibility that the caller has named; the node chooses the default."""
+    return None if isinstance(visibility, Default) else visibility
+
+
+def _all_ids(given: Iterable[MemoryRef | Iterable[MemoryRef]]) -> list[str]:
+    return [each for entry in given for each in id_texts(entry, "memory_ids")]
 
 
 class Subscription(Generic[News]):

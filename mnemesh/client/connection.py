@@ -1,8 +1,6 @@
 """Connection of the client to a node, with reconnects and failover between addresses.
 
-A repeatable request (see `repeatable.py`) without a reply is sent again after a reconnect, and so
-is one that the node refused because it is starting, stopping or without database. Any other refusal
-of the connection fails it. A request that is not repeatable is sent at most once.
+`attempts.py` has the rules by which a request is sent again.
 """
 
 from __future__ import annotations
@@ -10,9 +8,9 @@ from __future__ import annotations
 import logging
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import anyio
 import anyio.abc
@@ -20,8 +18,7 @@ import msgspec
 from anyio import Event  # here, since anyio would import it during the first call
 
 from mnemesh.client.address import NodeAddress
-from mnemesh.client.attempts import ENVELOPE_BYTES, Attempts, may_store
-from mnemesh.client.backoff import RETRY_LIMIT_S, Backoff
+from mnemesh.client.attempts import Attempts, Backoff
 from mnemesh.client.dialing import (
     BROKEN,
     READ_BYTES,
@@ -30,32 +27,25 @@ from mnemesh.client.dialing import (
     dial,
     is_permanent,
     open_ready,
+    refusal,
 )
 from mnemesh.client.exceptions import (
     ClientError,
     Closed,
-    InvalidArgument,
     NodeUnavailable,
     ProtocolError,
-    Refused,
-    UnusableValue,
-    UserRequired,
 )
 from mnemesh.client.pending_request import PendingRequest, pending_request
-from mnemesh.client.repeatable import NOT_ACTIVE, TRANSIENT
-from mnemesh.client.watching import LISTEN_S, Confirmation, Inbox, Numbered, refusal_of
-from mnemesh.client.wire import messages, request_faults
+from mnemesh.client.repeatable import TRANSIENT
+from mnemesh.client.requests import Request
+from mnemesh.client.watching import LISTEN_S, Confirmation, Inbox, Numbered
+from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import (
-    HEADER,
     FrameBuffer,
-    FrameTooLarge,
-    Malformed,
-    check_request,
     encode,
     read_reply,
 )
-from mnemesh.client.wire.values import Users
-from mnemesh.versions import VERSION, restart_notice
+from mnemesh.versions import restart_notice
 
 log = logging.getLogger(__name__)
 
@@ -72,8 +62,6 @@ STABLE_S: Final = 5.0
 RESUBSCRIBE_S: Final = 1.0
 """Seconds before a refused subscription is retried."""
 
-R = TypeVar("R")
-
 
 class SubscriptionState:
     """A subscription's inbox and owner, and the error that ended it; survives reconnects.
@@ -81,12 +69,7 @@ class SubscriptionState:
     `watch` is its first request.
     """
 
-    def __init__(
-        self, watch: messages.Watch, users: Users | None = None, agent: bytes | None = None
-    ) -> None:
-        self.watch = watch
-        self.users = users
-        self.agent = agent
+    def __init__(self, watch: messages.Watch) -> None:
         self.number = watch.id
         self.inbox = Inbox(watch)
         self.changed = Event()
@@ -97,7 +80,7 @@ class SubscriptionState:
 
     def request(self) -> bytes:
         """The frame that subscribes after the last delivery that was taken."""
-        return request_frame(self.inbox.watch(self.number), self.users, self.agent)
+        return encode(self.inbox.watch(self.number))
 
     def confirm(self, reply: Confirmation) -> None:
         """Mark the subscription as confirmed by the node."""
@@ -145,34 +128,30 @@ class Destination:
         self.require_user = require_user
         """It is kept here, since all clients that are derived from one share its destination."""
         self.welcome: messages.Welcome | None = None
-        self.node_time: int | None = None
-        """The last time that the node has told; None if it is of an earlier release."""
+        self.node_time = 0
+        """The last time that the node has told."""
         self._notice: str | None = None
         """Set while the local node has another version than this client."""
 
     def greeted(self, address: NodeAddress, welcome: messages.Welcome) -> None:
         """Record the welcome of a new connection."""
         self.welcome = welcome
-        self.node_time = welcome.time if isinstance(welcome, messages.TimedWelcome) else None
+        self.node_time = welcome.time
         notice = None if address.path is None else restart_notice(str(Path(address.path).parent))
         if notice is not None and notice != self._notice:
             log.warning("mnemesh: %s", ClientError(notice))  # a reader's log withholds plain texts
         self._notice = notice
 
-    def refusal(self, reply: messages.Failed) -> ClientError:
-        """The error for a reply, with a hint if the node may be too old for the request."""
-        if reply.code == UserRequired.code:
-            return UserRequired(reply.text)
-        if reply.id == 0 and reply.code == Malformed.code:  # requests are validated before sending
-            text = self._notice or "the node runs an older protocol and must be upgraded"
-            return Refused("node_outdated", text)
-        text = reply.text
-        if text.startswith(("unknown field", "unknown operation")):
-            if self._notice is not None:
-                text += f" ({self._notice})"
-            elif any(each.path is None for each in self.addresses):
-                text += f" (if the node is older than {VERSION}, upgrade and restart it)"
-        return Refused(reply.code, text, reply.retryable)
+    def attempts(self, request: Request, now: float) -> Attempts:
+        """The attempts of a call that begins now."""
+        return Attempts(now, self.timeout_s, is_repeatable=request.is_repeatable)
+
+    def may_begin_anew(self, reply: messages.Failed, attempts: Attempts) -> bool:
+        """Whether a refused request is a late write that is sent again at once."""
+        if not isinstance(reply, messages.Late):
+            return False
+        self.node_time = reply.time
+        return attempts.begin_anew()
 
 
 class Route(Protocol):
@@ -183,15 +162,7 @@ class Route(Protocol):
     def current(self) -> Connection:
         """The connection of the caller's event loop."""
 
-    async def request(
-        self,
-        make: Callable[[int], messages.NumberedRequest],
-        kind: type[R],
-        *,
-        is_repeatable: bool = True,
-        users: Users | None = None,
-        agent: bytes | None = None,
-    ) -> R:
+    async def request(self, request: Request) -> messages.Result:
         """See `Connection.request`."""
 
 
@@ -202,7 +173,6 @@ class Connection:
         self.destination = destination
         self._addresses = destination.addresses
         self._hello = destination.hello
-        self._version = messages.VERSION  # of the node that answered last
         self._timeout = destination.timeout_s
         self._number = 0
         self._pending: dict[int, PendingRequest] = {}
@@ -260,57 +230,30 @@ class Connection:
             self._fail_overdue(error)
             await anyio.sleep(backoff.next_pause_s())
 
-    async def request(
-        self,
-        make: Callable[[int], messages.NumberedRequest],
-        kind: type[R],
-        *,
-        is_repeatable: bool = True,
-        users: Users | None = None,
-        agent: bytes | None = None,
-    ) -> R:
-        """Send the request that `make` builds from an id; returns the reply, of type `kind`.
+    async def request(self, request: Request) -> messages.Result:
+        """Call an operation, and return its result.
 
-        `agent` is the id of the agent to act for, if that is not the connection's own.
-
-        Raises Refused by the node, InvalidArgument for a field outside its limits, NodeUnavailable
-        after the timeout, and Closed.
+        Raises Refused by the node, NodeUnavailable after the timeout, and Closed.
         """
-        began = anyio.current_time()
-        give_up_at = began + RETRY_LIMIT_S.get()
-        backoff = Backoff(min(began + self._timeout, give_up_at))
-        attempts = Attempts()
+        attempts = self.destination.attempts(request, anyio.current_time())
         while True:
-            reply = await self._once(make, is_repeatable, users, agent, give_up_at, attempts)
-            if isinstance(reply, kind):
+            reply = await self._once(request, attempts)
+            if isinstance(reply, messages.Result):
                 return reply
             if not isinstance(reply, messages.Failed):
                 raise ProtocolError("the reply does not match the request")
-            give_up_at = backoff.deadline
-            if isinstance(reply, messages.Late):
-                self.destination.node_time = reply.time
-                if attempts.begin_anew():
-                    continue
-            if not may_repeat(reply, is_repeatable) or backoff.is_over(anyio.current_time()):
-                raise self.destination.refusal(reply)
-            await anyio.sleep(backoff.next_pause_s())
+            if self.destination.may_begin_anew(reply, attempts):
+                continue
+            if not attempts.may_follow(reply.code):
+                raise refusal(reply)
+            if (pause_s := attempts.next_pause_s(anyio.current_time())) is None:
+                raise refusal(reply)
+            await anyio.sleep(pause_s)
 
-    async def _once(
-        self,
-        make: Callable[[int], messages.NumberedRequest],
-        is_repeatable: bool,
-        users: Users | None,
-        agent: bytes | None,
-        give_up_at: float,
-        attempts: Attempts,
-    ) -> messages.Reply | None:
+    async def _once(self, request: Request, attempts: Attempts) -> messages.Reply | None:
         self._check_open()
         number = self._next_id()
-        request = make(number)
-        pending = pending_request(request_frame(request, users, agent))
-        pending.attempts = attempts if may_store(request) else None
-        pending.is_repeatable = is_repeatable
-        pending.give_up_at = give_up_at
+        pending = pending_request(number, request, attempts)
         while self._unsent > MAX_UNSENT:
             self._is_full = True
             await self._room.wait()
@@ -329,15 +272,11 @@ class Connection:
             raise pending.error
         return pending.reply
 
-    def subscribe(
-        self, watch: messages.Watch, users: Users | None = None, agent: bytes | None = None
-    ) -> SubscriptionState:
+    def subscribe(self, watch: messages.Watch) -> SubscriptionState:
         """Subscribe now and after each reconnect, until `unsubscribe`."""
         self._check_open()
         numbered = msgspec.structs.replace(watch, id=self._next_id())
-        state = SubscriptionState(numbered, users, agent)
-        if self._connected and (refusal := refusal_of(watch, self._version)):
-            raise refusal
+        state = SubscriptionState(numbered)
         frame = state.request()
         self._subscriptions[state.number] = state
         self._subscribed.set()
@@ -351,18 +290,8 @@ class Connection:
                 self._send(encode(messages.Credit(state.number, more)))
         elif state.error is not None:
             state.inbox.drop()
-        elif self._version >= messages.REWIND_VERSION:
-            self._send(encode(state.inbox.rewind(state.number)))
         else:
-            self._subscribe_anew(state)
-
-    def _subscribe_anew(self, state: SubscriptionState) -> None:
-        """Replace a subscription at the node; the new id tells its deliveries from the old ones."""
-        del self._subscriptions[state.number]
-        self._send(encode(messages.Cancel(state.number)))
-        state.number = self._next_id()
-        self._subscriptions[state.number] = state
-        self._send(state.request())
+            self._send(encode(state.inbox.rewind(state.number)))
 
     def unsubscribe(self, state: SubscriptionState) -> None:
         """End a subscription; a task that waits for its next delivery gets Closed."""
@@ -408,7 +337,7 @@ class Connection:
         """After a connection has ended: fail the requests that must not be sent again."""
         for number, pending in list(self._pending.items()):
             pending.parts.clear()
-            if not pending.is_repeatable:
+            if not pending.attempts.is_repeatable:
                 del self._pending[number]
                 pending.settle(None, interrupted(address))
 
@@ -417,11 +346,6 @@ class Connection:
         self._welcomed = anyio.current_time()
         node_time = self.destination.node_time
         self._out = [pending.next_frame(node_time) for pending in self._pending.values()]
-        self._version = link.welcome.version
-        for state in [*self._subscriptions.values()]:
-            if refusal := refusal_of(state.watch, self._version):
-                del self._subscriptions[state.number]
-                state.fail(refusal)
         self._out += [state.request() for state in self._subscriptions.values()]
         self._unsent = sum(map(len, self._out))
         self._connected = True
@@ -474,7 +398,7 @@ class Connection:
             is_waiting = self._pending or self._subscriptions
             silent = silent + 1 if is_waiting and self._last_read == last_read else 0
             if silent == 1:
-                self._send(encode(messages.Ping(self._next_id())))
+                self._send(encode(messages.ping(self._next_id())))
             if silent > 1 or self._was_refused:
                 self._was_refused = False
                 silent = 0
@@ -495,13 +419,13 @@ class Connection:
                 self._welcomed = math.inf
                 raise TimeoutError
             else:
-                self._send(encode(messages.Ping(self._next_id())))
+                self._send(encode(messages.ping(self._next_id())))
 
     def _receive(self, reply: messages.Reply) -> None:
         if isinstance(reply, messages.Welcome):
             raise ProtocolError("a second welcome")
         if isinstance(reply, messages.Failed) and reply.id == 0:
-            raise self.destination.refusal(reply)
+            raise refusal(reply)
         if isinstance(reply, messages.Failed) and _is_unavailable(reply):
             self._was_refused = True
         self._answered = True
@@ -537,7 +461,7 @@ class Connection:
             self._tasks.start_soon(self._resubscribe, state)
             return
         del self._subscriptions[state.number]
-        state.fail(Refused(failed.code, failed.text, failed.retryable))
+        state.fail(refusal(failed))
 
     async def _resubscribe(self, state: SubscriptionState) -> None:
         await anyio.sleep(RESUBSCRIBE_S)
@@ -547,7 +471,7 @@ class Connection:
     def _fail_overdue(self, error: ClientError) -> None:
         """Fail the requests that have used up their own time, as with earlier refusals."""
         for number, pending in list(self._pending.items()):
-            if pending.give_up_at < anyio.current_time():
+            if pending.attempts.give_up_at < anyio.current_time():
                 del self._pending[number]
                 pending.settle(None, error)
 
@@ -589,66 +513,9 @@ class Connection:
         return self._number
 
 
-class UserConnection:
-    """Makes the requests of a connection for an end user, for another agent, or for both."""
-
-    def __init__(self, connection: Route, users: Users | None, agent: bytes | None = None) -> None:
-        self.connection = connection
-        self.destination = connection.destination
-        self.users = users
-        self.agent = agent
-
-    async def request(
-        self,
-        make: Callable[[int], messages.NumberedRequest],
-        kind: type[R],
-        *,
-        is_repeatable: bool = True,
-    ) -> R:
-        """See `Connection.request`."""
-        return await self.connection.request(
-            make, kind, is_repeatable=is_repeatable, users=self.users, agent=self.agent
-        )
-
-
-def may_repeat(reply: messages.Failed, is_repeatable: bool) -> bool:
-    """Whether a refused request is sent again."""
-    return reply.code == NOT_ACTIVE or (is_repeatable and _is_unavailable(reply))
-
-
 def interrupted(address: NodeAddress) -> NodeUnavailable:
     """The error of a request that must not be sent again after its connection has ended."""
     return NodeUnavailable(f"the connection to {address} was lost; the call may have taken effect")
-
-
-def request_frame(
-    request: messages.NumberedRequest, users: Users | None, agent: bytes | None = None
-) -> bytes:
-    """The frame of a request for these users and this agent. Raises InvalidArgument."""
-    frame = checked_frame(request)
-    if users is not None:
-        frame = checked_frame(messages.ForUsers(users, frame[HEADER:]))
-    if agent is not None:
-        frame = checked_frame(messages.ForAgent(agent, frame[HEADER:]))
-    return frame
-
-
-def checked_frame(request: messages.Request) -> bytes:
-    """The frame of a request. Raises InvalidArgument for a field outside its limits."""
-    try:
-        frame = encode(request)
-        check_request(frame[HEADER:])
-        if len(frame) - HEADER > messages.MAX_FRAME - ENVELOPE_BYTES:
-            raise FrameTooLarge
-    except msgspec.ValidationError as error:
-        raise InvalidArgument(request_faults.fault_text(request, error)) from error
-    except (TypeError, OverflowError) as error:
-        raise UnusableValue(f"{request_faults.unencodable_field(request)}: {error}") from error
-    except (ProtocolError, msgspec.MsgspecError) as error:
-        raise InvalidArgument(f"the request cannot be sent: {error}") from error
-    except UnicodeEncodeError as error:
-        raise InvalidArgument("a text contains a character that cannot be stored") from error
-    return frame
 
 
 def _is_unavailable(failed: messages.Failed) -> bool:

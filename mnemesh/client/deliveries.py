@@ -13,11 +13,10 @@ import time
 from types import TracebackType
 from typing import Final, Generic, Self, cast
 
-from mnemesh.client.backoff import Backoff
+from mnemesh.client.attempts import Backoff
 from mnemesh.client.blocking_route import BlockingRoute
 from mnemesh.client.blocking_socket import REQUEST_ID, BlockingSocket
-from mnemesh.client.connection import request_frame
-from mnemesh.client.dialing import is_permanent
+from mnemesh.client.dialing import is_permanent, refusal
 from mnemesh.client.exceptions import ClientError, Closed, ProtocolError
 from mnemesh.client.watching import (
     LISTEN_S,
@@ -25,12 +24,10 @@ from mnemesh.client.watching import (
     Inbox,
     News,
     Numbered,
-    refusal_of,
     result_of,
 )
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode
-from mnemesh.client.wire.values import Users
 
 ANSWER_S: Final = 0.25
 """Seconds that a node has to send what it was just asked for, however short `idle_s` is."""
@@ -43,17 +40,8 @@ class Deliveries(Generic[News]):
     Stops after `idle_s` seconds without a delivery.
     """
 
-    def __init__(
-        self,
-        route: BlockingRoute,
-        users: Users | None,
-        request: messages.Watch,
-        idle_s: float,
-        agent: bytes | None = None,
-    ) -> None:
+    def __init__(self, route: BlockingRoute, request: messages.Watch, idle_s: float) -> None:
         self._route = route
-        self._users = users
-        self._agent = agent
         self._inbox = Inbox(request)
         self.missed = 0
         """How many deliveries after its start had been purged; a warning is logged too."""
@@ -105,12 +93,9 @@ class Deliveries(Generic[News]):
             self._disconnect()
 
     def _subscribe(self) -> BlockingSocket:
-        request = self._inbox.watch(REQUEST_ID)
-        frame = request_frame(request, self._users, self._agent)
+        frame = encode(self._inbox.watch(REQUEST_ID))
         opened = self._route.pool.connect()
         try:
-            if refusal := refusal_of(request, opened.version):
-                raise refusal
             reply = opened.exchange(frame)
             if not isinstance(reply, messages.Watching):
                 raise self._error_for(reply)
@@ -130,21 +115,12 @@ class Deliveries(Generic[News]):
             opened = self._socket or self._subscribe()
             self._check_open()  # another thread may have closed it while it was connecting
             if self._inbox.is_stale():
-                self._ask_again(opened)
+                opened.send(encode(self._inbox.rewind(REQUEST_ID)))
             elif self._inbox.has_message:
                 return cast("News", result_of(self._inbox.take()))
             else:
                 self._grant_credit(opened)
                 self._listen(opened, deadline)
-
-    def _ask_again(self, opened: BlockingSocket) -> None:
-        """Drop the deliveries that have arrived, and have the node read them again."""
-        if opened.version >= messages.REWIND_VERSION:
-            opened.send(encode(self._inbox.rewind(REQUEST_ID)))
-            return
-        self._disconnect()
-        self._subscribe()
-        self._answer_by = time.monotonic() + ANSWER_S
 
     def _grant_credit(self, opened: BlockingSocket) -> None:
         if not self._inbox.has_credit:  # so the node may be holding deliveries back
@@ -172,7 +148,7 @@ class Deliveries(Generic[News]):
 
     def _error_for(self, reply: messages.Reply) -> ClientError:
         if isinstance(reply, messages.Failed):
-            return self._route.destination.refusal(reply)
+            return refusal(reply)
         return ProtocolError("the reply does not match the request")
 
     def _pause_or_raise(self, error: ClientError) -> None:

@@ -16,17 +16,23 @@ import anyio
 import anyio.abc
 
 from mnemesh.client.address import NodeAddress
-from mnemesh.client.exceptions import ClientError, NodeUnavailable, ProtocolError, Refused
+from mnemesh.client.attempts import HEAD_START_S, READY_S
+from mnemesh.client.exceptions import (
+    ClientError,
+    InvalidArgument,
+    InvalidRequest,
+    NodeUnavailable,
+    ProtocolError,
+    Refused,
+    UserRequired,
+)
 from mnemesh.client.repeatable import TRANSIENT
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import FrameBuffer, encode, read_reply
+from mnemesh.versions import VERSION
 
 READ_BYTES: Final = 64 * 1024
 CONNECT_S: Final = 10.0
-READY_S: Final = 3.0
-"""Seconds in which one of several processes must say that it is ready."""
-HEAD_START_S: Final = 0.25
-"""Seconds for which an address is tried alone before the next one is tried as well."""
 ASK_READY: Final = messages.Invoke(1, "ready", b"{}")
 BROKEN: Final = (
     anyio.BrokenResourceError,
@@ -42,6 +48,13 @@ class NotPermitted(NodeUnavailable):
 
 class ConnectionLimit(Refused, NodeUnavailable):
     """The node has no room for this connection, so it is unavailable to this client."""
+
+
+_REFUSALS: Final[dict[str, type[Refused]]] = {
+    "too_many_connections": ConnectionLimit,
+    InvalidArgument.code: InvalidRequest,
+    "content_too_large": InvalidRequest,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,11 +118,6 @@ async def _open(
                 check_ready(await _ask(stream, buffer, ASK_READY))
             link = Link(address, stream, buffer, welcome)
             return link
-    except Refused as error:
-        older = older_hello(hello, error)
-        if older is None:
-            raise
-        return await _open(address, older, seconds, must_be_ready=must_be_ready)
     except TimeoutError:
         raise no_answer(address, seconds) from None
     except BROKEN as error:
@@ -134,27 +142,32 @@ async def _ask(
 # --- shared with the blocking client -----------------------------------------------------------
 
 
+def refusal(reply: messages.Failed) -> ClientError:
+    """The error that a reply stands for."""
+    if reply.code == UserRequired.code:
+        return UserRequired(reply.text)
+    return _REFUSALS.get(reply.code, Refused)(reply.code, reply.text, reply.retryable)
+
+
 def read_welcome(reply: messages.Reply) -> messages.Welcome:
     """The reply to a hello. Raises ClientError unless the node has accepted the connection."""
     if isinstance(reply, messages.Failed):
-        kind = ConnectionLimit if reply.code == "too_many_connections" else Refused
-        raise kind(reply.code, reply.text, reply.retryable)
+        if reply.code == ProtocolError.code:  # the hello is valid in this client's protocol
+            raise Refused(
+                "node_outdated",
+                f"the node runs an older version of mnemesh than this client ({VERSION}): upgrade "
+                "the node, and restart it",
+            )
+        raise refusal(reply)
     if not isinstance(reply, messages.Welcome):
         raise ProtocolError("the first reply is not a welcome")
     return reply
 
 
-def older_hello(hello: messages.Hello, refusal: Refused) -> messages.Hello | None:
-    """The hello of the previous protocol version, if the node may accept that one instead."""
-    if refusal.code != ProtocolError.code or hello.version == messages.FIRST_VERSION:
-        return None
-    return messages.Hello(hello.version - 1, hello.agent, hello.token)
-
-
 def check_ready(reply: messages.Reply) -> None:
     """Raise ClientError unless the reply to ASK_READY says that the process serves."""
     if isinstance(reply, messages.Failed):
-        raise Refused(reply.code, reply.text, reply.retryable)
+        raise refusal(reply)
     try:
         state = json.loads(reply.data) if isinstance(reply, messages.Result) else None
     except ValueError:

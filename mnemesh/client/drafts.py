@@ -1,4 +1,4 @@
-"""Turns the plain values of a call into the memories, items and keys of the protocol."""
+"""Turns the plain values of a call into the memories, items and keys of an operation."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from mnemesh.client.arguments import (
     wrong_type,
 )
 from mnemesh.client.exceptions import InvalidArgument
-from mnemesh.client.wire.values import ItemDraft, ItemKey, MemoryDraft
+from mnemesh.client.values import ItemDraft, ItemKey, MemoryDraft
 
 Labels: TypeAlias = str | Iterable[str]
 """One string, or several."""

@@ -17,16 +17,9 @@ class ClientError(Exception):
 
 
 class InvalidArgument(ClientError):
-    """An argument is invalid; nothing was sent."""
+    """An argument is invalid; nothing was changed."""
 
     code = "invalid"
-
-
-class UnusableValue(InvalidArgument, TypeError, ValueError, AttributeError, OverflowError):
-    """An argument has the wrong type or form; nothing was sent.
-
-    Earlier releases raised one of the built-in errors for such a value, which programs may catch.
-    """
 
 
 class UserRequired(InvalidArgument):
@@ -55,6 +48,10 @@ class Refused(ClientError):
         super().__init__(text)
         self.code = code
         self.retryable = retryable
+
+
+class InvalidRequest(Refused, InvalidArgument):
+    """The node has found an argument invalid."""
 
 
 class ProtocolError(ClientError):

@@ -1,18 +1,16 @@
-"""Calls an operation by name over the agent port; the methods of `Api` are made of this."""
+"""Calls an operation by name over the agent port; every method of the clients is made of this."""
 
 from __future__ import annotations
 
-import json
 import logging
-from collections.abc import Mapping, Sequence
-from itertools import chain
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from mnemesh.client.api_fields import api_field
-from mnemesh.client.arguments import json_value
-from mnemesh.client.connection import Route, UserConnection
+from mnemesh.client.api_fields import filter_fields, input_json
+from mnemesh.client.arguments import as_tuple, in_range
+from mnemesh.client.connection import Route
 from mnemesh.client.conversations import (
     VISITOR,
     Use,
@@ -21,11 +19,13 @@ from mnemesh.client.conversations import (
     has_outlived_block,
     is_without_user,
 )
-from mnemesh.client.exceptions import ClientError, InvalidArgument, ProtocolError, UnusableValue
-from mnemesh.client.records import convert
+from mnemesh.client.exceptions import ClientError, InvalidArgument, ProtocolError
+from mnemesh.client.recall_filters import FiltersLike
+from mnemesh.client.records import convert, decode
 from mnemesh.client.repeatable import is_repeatable
+from mnemesh.client.requests import Actor, Request
 from mnemesh.client.wire import messages
-from mnemesh.client.wire.values import Users
+from mnemesh.client.wire.messages import Users
 from mnemesh.generated.repeatable import READS
 
 if TYPE_CHECKING:
@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 NDJSON: Final = "application/x-ndjson"
+MAX_SEQ: Final = (1 << 63) - 1
+NO_USERS: Final = Users()
 MAX_NAMED_LEFTOVERS: Final = 5
 STORES: Final = frozenset(
     (
@@ -50,7 +52,8 @@ NEEDS_NO_USER: Final = frozenset(("erase_selection", "issue_token"))
 
 
 async def invoke(
-    connection: Route | UserConnection,
+    route: Route,
+    actor: Actor,
     operation: str,
     kind: Any,
     fields: Mapping[str, Any],
@@ -61,14 +64,12 @@ async def invoke(
 
     After a broken connection it is sent again only if it `is_read` or `is_repeatable`.
     """
-    hides_summary = operation in RETURN_SUMMARY and _is_late_and_unnamed(connection, fields)
+    hides_summary = operation in RETURN_SUMMARY and _is_late_and_unnamed(actor, fields)
     if "user_id" in fields or "lines" in fields:
-        connection, fields = _for_acting_user(connection, operation, fields, is_read)
-    given = _encode(operation, fields)
-    result = await connection.request(
-        lambda number: messages.Invoke(number, operation, given),
-        messages.Result,
-        is_repeatable=is_read or is_repeatable(operation, fields),
+        actor, fields = for_acting_user(route, actor, operation, fields, is_read=is_read)
+    may_repeat = is_read or is_repeatable(operation, fields)
+    result = await route.request(
+        Request(operation, input_json(operation, fields), actor, may_repeat)
     )
     try:
         answer = read_result(result.data, result.media_type, kind)
@@ -79,8 +80,36 @@ async def invoke(
     return msgspec.structs.replace(answer, summary=None) if hides_summary else answer
 
 
+def watch_request(
+    route: Route,
+    actor: Actor,
+    after: int | None,
+    credit: int,
+    about: str | Iterable[str] | None,
+    filters: FiltersLike | None,
+    *,
+    everything: bool,
+    removals: bool,
+) -> messages.Watch:
+    """The request for the arguments of `watch`, with a provisional id. Raises InvalidArgument."""
+    in_range(credit, "credit", 1, messages.MAX_CREDIT)
+    if after is not None:
+        in_range(after, "after", 0, MAX_SEQ)
+    subjects = None if about is None else as_tuple(about, "about")
+    if subjects == ():
+        raise InvalidArgument("about: expected at least one subject")
+    wanted = filter_fields(filters) | {
+        "user_id": None,
+        "about": subjects,
+        "everything": everything,
+        "removals": removals,
+    }
+    actor, fields = for_acting_user(route, actor, "watch", wanted, is_read=True)
+    return messages.Watch(1, after, credit, input_json("watch", fields), *actor)
+
+
 def _warn_of_leftovers(erasure: types.ErasureInfo) -> None:
-    """Earlier programs check only `confirmed`, which is also true if other agents keep the data."""
+    """A program may check only `confirmed`, which is also true if other agents keep the data."""
     known = [each for each in erasure.leftovers or () if each.known]
     if known:
         places = " ".join(each.text for each in known[:MAX_NAMED_LEFTOVERS])
@@ -89,34 +118,29 @@ def _warn_of_leftovers(erasure: types.ErasureInfo) -> None:
         log.warning("mnemesh: %s", ClientError(text))  # a reader's log withholds plain texts
 
 
-def _for_acting_user(
-    connection: Route | UserConnection, operation: str, fields: Mapping[str, Any], is_read: bool
-) -> tuple[Route | UserConnection, Mapping[str, Any]]:
+def for_acting_user(
+    route: Route, actor: Actor, operation: str, fields: Mapping[str, Any], *, is_read: bool
+) -> tuple[Actor, Mapping[str, Any]]:
     """The call for the user of the client or the conversation. Raises InvalidArgument."""
-    if not isinstance(connection, UserConnection):
-        connection = UserConnection(connection, None)
-    users = connection.users or Users()
+    users = actor.users or NO_USERS
     named = users.user_id if fields.get("user_id") is None else fields["user_id"]
     use = _use_of(operation, fields, is_read)
     user_id = acting_user(named, use, all_users=bool(fields.get("all_users")))
     if user_id is None and use != "read" and is_without_user():
-        users = msgspec.structs.replace(users, is_general=True)
-        return UserConnection(connection.connection, users, connection.agent), fields
+        return Actor(actor.agent, msgspec.structs.replace(users, is_general=True)), fields
     if user_id in (None, VISITOR) and operation not in NEEDS_NO_USER and not _says_whose(fields):
-        check_missing_user(use, is_required=connection.destination.require_user)
+        check_missing_user(use, is_required=route.destination.require_user)
     if user_id == named:
-        return connection, fields
+        return actor, fields
     if "user_id" in fields:
-        return connection, {**fields, "user_id": user_id}
+        return actor, {**fields, "user_id": user_id}
     # An import has no field for the user of all its lines.
-    users = msgspec.structs.replace(users, user_id=user_id)
-    return UserConnection(connection.connection, users, connection.agent), fields
+    return Actor(actor.agent, msgspec.structs.replace(users, user_id=user_id)), fields
 
 
-def _is_late_and_unnamed(connection: Route | UserConnection, fields: Mapping[str, Any]) -> bool:
+def _is_late_and_unnamed(actor: Actor, fields: Mapping[str, Any]) -> bool:
     """Whether the call gets its user only from a closed block."""
-    is_bound = isinstance(connection, UserConnection) and connection.users is not None
-    return not is_bound and fields["user_id"] is None and has_outlived_block()
+    return actor.users is None and fields["user_id"] is None and has_outlived_block()
 
 
 def _use_of(operation: str, fields: Mapping[str, Any], is_read: bool) -> Use:
@@ -149,33 +173,4 @@ def read_result(body: bytes, media_type: str, kind: Any) -> Any:
         return body.decode("utf-8")
     if media_type.startswith(NDJSON):
         return convert([msgspec.json.decode(line) for line in body.splitlines()], kind)
-    return convert(msgspec.json.decode(body), kind)
-
-
-def _encode(operation: str, fields: Mapping[str, Any]) -> bytes:
-    parts = []
-    for name, value in fields.items():
-        if value is None:
-            continue
-        try:
-            parts.append(f'"{name}":'.encode() + _json(api_field(operation, name, value)))
-        except (InvalidArgument, TypeError, ValueError, RecursionError) as error:
-            raise UnusableValue(f"{name}: {error}") from error
-    return b"{" + b",".join(parts) + b"}"
-
-
-def _json(value: Any) -> bytes:
-    """msgspec is ten times faster, but it accepts too much: it turns NaN into null, for example."""
-    if type(value) in (str, int, bool) or _are_text_objects(value):
-        return msgspec.json.encode(value)
-    return json.dumps(
-        value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=json_value
-    ).encode()
-
-
-def _are_text_objects(value: Any) -> bool:
-    """Whether it is a sequence of dicts with only texts as keys and values, like most messages."""
-    if type(value) not in (list, tuple) or not all(type(each) is dict for each in value):
-        return False
-    keys_and_values = chain(*value, *map(dict.values, value))
-    return set(map(type, keys_and_values)) <= {str}
+    return decode(body, kind)

@@ -14,31 +14,33 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import partial
-from typing import Any, Final
+from typing import Any, Final, cast
 
+from mnemesh import types
+from mnemesh.client.answers import Items
 from mnemesh.client.arguments import (
     Lifetime,
     as_tuple,
     check_number,
     convert_each,
+    in_range,
     json_text,
 )
-from mnemesh.client.connection import Route, UserConnection
-from mnemesh.client.conversations import Use
 from mnemesh.client.drafts import ItemLike, KeyLike, Labels, as_item_draft, as_item_key, item_draft
-from mnemesh.client.wire import messages
-from mnemesh.client.wire.values import (
+from mnemesh.client.results import ItemRecord
+from mnemesh.client.values import (
     DEFAULT_ITEM_VISIBILITY,
     Default,
     ItemDraft,
-    ItemKey,
-    ItemRecord,
 )
+from mnemesh.generated.operations import Api
 
+MAX_BATCH: Final = 500
+"""Maximum items or keys per request."""
 MAX_FOUND: Final = 1_000
 """Maximum items or namespaces per reply."""
-PART_BYTES: Final = messages.MAX_FRAME * 3 // 4
+MAX_OFFSET: Final = 100_000
+PART_BYTES: Final = 3 << 19
 """Maximum bytes of values per request; a larger value is sent alone."""
 
 
@@ -47,10 +49,12 @@ class ItemCalls(ABC):
 
     @property
     @abstractmethod
-    def user_id(self) -> str | None: ...
+    def api(self) -> Api: ...
 
     @abstractmethod
-    def _for(self, use: Use) -> Route | UserConnection: ...
+    async def _invoke(
+        self, operation: str, kind: Any, fields: Mapping[str, Any], *, is_read: bool = False
+    ) -> Any: ...
 
     async def put_item(
         self,
@@ -85,14 +89,9 @@ class ItemCalls(ABC):
         An item may also have `index` and `ttl_s`, or come from `item_draft`. Up to 500 are sent at
         once. After an error some may be stored.
         """
-        kind = messages.PutSharedItems if shared else messages.PutItems
-        if isinstance(visibility, Default):
-            visibility = "global" if shared else "private"
+        chosen = None if isinstance(visibility, Default) else cast("Any", visibility)
         for part in _parts(convert_each(items, "items", as_item_draft)):
-            await self._for("store").request(
-                partial(kind, items=part, visibility=visibility),
-                messages.ItemsDone,
-            )
+            await self.api.put_items(part, visibility=chosen, shared=shared)
 
     async def get_item(
         self, namespace: Labels, key: str, *, refresh_ttl: bool = True, shared: bool = False
@@ -109,20 +108,10 @@ class ItemCalls(ABC):
     ) -> Sequence[ItemRecord]:
         """`get_item` for several, in the order of their keys; missing ones are left out."""
         found: list[ItemRecord] = []
-        kind = messages.GetSharedItems if shared else messages.GetItems
-        wanted = _unique_keys(keys)
-        while wanted:
-            part = tuple(wanted[: messages.MAX_BATCH])
-            reply = await self._for("read").request(
-                partial(kind, keys=part, refresh_ttl=refresh_ttl),
-                messages.Items,
-            )
+        for part in _key_parts(keys):
+            fields = {"user_id": None, "keys": part, "refresh_ttl": refresh_ttl, "shared": shared}
+            reply: Items = await self._invoke("get_items", Items, fields)
             found += reply.items
-            done = len(part)
-            if reply.left_out:
-                last = reply.items[-1]
-                done = part.index(ItemKey(last.namespace, last.key)) + 1
-            wanted = wanted[done:]
         return found
 
     async def delete_items(self, keys: Iterable[KeyLike], *, shared: bool = False) -> int:
@@ -131,16 +120,10 @@ class ItemCalls(ABC):
         They are deleted as memories are, see `delete`. `shared` deletes the keys for colleagues
         too, whoever put them, and cannot be undone with `recover`.
         """
-        kind = messages.DeleteSharedItems if shared else messages.DeleteItems
-        wanted = _unique_keys(keys)
         count = 0
-        for first in range(0, len(wanted), messages.MAX_BATCH):
-            part = tuple(wanted[first : first + messages.MAX_BATCH])
-            reply = await self._for("change").request(
-                partial(kind, keys=part),
-                messages.ItemsDone,
-            )
-            count += reply.count
+        for part in _key_parts(keys):
+            deleted = await self.api.delete_items(part, shared=shared)
+            count += deleted.count
         return count
 
     async def search_items(
@@ -164,26 +147,20 @@ class ItemCalls(ABC):
         """
         if limit is not None:
             check_number(limit, "limit")
-        check_number(offset, "offset")
-        kind = messages.SearchSharedItems if shared else messages.SearchItems
-        conditions = json_text(filter, "filter")
+        wanted = {
+            "user_id": None,
+            "namespace": as_tuple(namespace, "namespace"),
+            "query": None if isinstance(query, str) and not query.strip() else query,
+            "filter": json_text(filter, "filter"),
+            "refresh_ttl": refresh_ttl,
+            "shared": shared,
+        }
         found: list[ItemRecord] = []
         while limit is None or len(found) < limit or not found:
-            asked = MAX_FOUND if limit is None else min(limit - len(found), MAX_FOUND)
-            reply = await self._for("read").request(
-                partial(
-                    kind,
-                    namespace=as_tuple(namespace, "namespace"),
-                    query=query,
-                    filter=conditions,
-                    limit=asked,
-                    offset=offset + len(found),
-                    refresh_ttl=refresh_ttl,
-                ),
-                messages.Items,
-            )
+            page = _page(limit, offset, len(found))
+            reply: Items = await self._invoke("search_items", Items, wanted | page)
             found += reply.items
-            if not reply.left_out and len(reply.items) < asked:
+            if len(reply.items) < page["limit"]:
                 break
         return found
 
@@ -203,32 +180,41 @@ class ItemCalls(ABC):
         `shared` includes the items of colleagues.
         """
         check_number(limit, "limit")
-        check_number(offset, "offset")
-        kind = messages.ListSharedNamespaces if shared else messages.ListNamespaces
         found: list[tuple[str, ...]] = []
         while len(found) < limit or not found:
-            asked = min(limit - len(found), MAX_FOUND)
-            reply = await self._for("read").request(
-                partial(
-                    kind,
-                    prefix=as_tuple(prefix, "prefix"),
-                    suffix=as_tuple(suffix, "suffix"),
-                    max_depth=max_depth,
-                    limit=asked,
-                    offset=offset + len(found),
-                ),
-                messages.Namespaces,
+            page = _page(limit, offset, len(found))
+            reply = await self.api.list_namespaces(
+                prefix=as_tuple(prefix, "prefix"),
+                suffix=as_tuple(suffix, "suffix"),
+                max_depth=max_depth,
+                limit=page["limit"],
+                offset=page["offset"],
+                shared=shared,
             )
-            found += reply.namespaces
-            if len(reply.namespaces) < asked:
+            found += map(tuple, reply.namespaces)
+            if len(reply.namespaces) < page["limit"]:
                 break
         return found
 
 
-def _unique_keys(keys: Iterable[KeyLike]) -> list[ItemKey]:
+def _page(limit: int | None, offset: int, found: int) -> dict[str, int]:
+    """The `limit` and the `offset` of the page that follows the `found` entries."""
+    check_number(offset, "offset")
+    wanted = MAX_FOUND if limit is None else min(limit - found, MAX_FOUND)
+    return {
+        "limit": in_range(wanted, "limit", 1, MAX_FOUND),
+        "offset": in_range(offset + found, "offset", 0, MAX_OFFSET),
+    }
+
+
+def _key_parts(keys: Iterable[KeyLike]) -> Iterator[list[types.KeyInput]]:
+    """The distinct keys, in batches."""
     if isinstance(keys, Mapping):  # whose keys are the pairs
         keys = keys.keys()
-    return list(dict.fromkeys(convert_each(keys, "keys", as_item_key)))
+    distinct = list(dict.fromkeys(convert_each(keys, "keys", as_item_key)))
+    for first in range(0, len(distinct), MAX_BATCH):
+        part = distinct[first : first + MAX_BATCH]
+        yield [{"namespace": each.namespace, "key": each.key} for each in part]
 
 
 def _parts(items: Iterable[ItemDraft]) -> Iterator[tuple[ItemDraft, ...]]:
@@ -237,7 +223,7 @@ def _parts(items: Iterable[ItemDraft]) -> Iterator[tuple[ItemDraft, ...]]:
     size = 0
     for item in items:
         more = len(item.value.encode("utf-8", "replace"))
-        if part and (len(part) == messages.MAX_BATCH or size + more > PART_BYTES):
+        if part and (len(part) == MAX_BATCH or size + more > PART_BYTES):
             yield tuple(part)
             part = []
             size = 0

@@ -7,11 +7,14 @@ import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextlib import suppress
+from typing import TypeVar
 
 import trio
 
-from mnemesh.client.connection import Connection, R
+from mnemesh.client.connection import Connection
 from mnemesh.client.exceptions import ClientError, Closed
+
+R = TypeVar("R")
 
 
 class LoopThread:

@@ -7,43 +7,33 @@ that searches by vector alone.
 from __future__ import annotations
 
 import asyncio
-import math
 from abc import ABC, abstractmethod
 
 import trio
 
 from mnemesh.client.attempts import Attempts
 from mnemesh.client.exceptions import ClientError
+from mnemesh.client.requests import Request
 from mnemesh.client.wire import messages
 
 
 class PendingRequest(ABC):
     """A request that awaits its reply, and the one task waiting for it."""
 
-    __slots__ = (
-        "attempts",
-        "error",
-        "frame",
-        "give_up_at",
-        "is_repeatable",
-        "is_settled",
-        "parts",
-        "reply",
-    )
+    __slots__ = ("_number", "_request", "attempts", "error", "is_settled", "parts", "reply")
 
-    def __init__(self, frame: bytes) -> None:
-        self.frame = frame
-        self.attempts: Attempts | None = None  # of a write
-        self.is_repeatable = True
-        self.give_up_at = math.inf  # when it stops waiting for a new connection
+    def __init__(self, number: int, request: Request, attempts: Attempts) -> None:
+        self._number = number
+        self._request = request
+        self.attempts = attempts
         self.is_settled = False
         self.parts: list[bytes] = []  # of a `Result`
         self.reply: messages.Reply | None = None
         self.error: ClientError | None = None
 
-    def next_frame(self, node_time: int | None) -> bytes:
+    def next_frame(self, node_time: int) -> bytes:
         """The frame to send now."""
-        return self.frame if self.attempts is None else self.attempts.frame(self.frame, node_time)
+        return self._request.frame(self._number, self.attempts, node_time)
 
     def settle(self, reply: messages.Reply | None, error: ClientError | None = None) -> None:
         """Set the reply or the error, and wake the task."""
@@ -65,8 +55,8 @@ class TrioRequest(PendingRequest):
 
     __slots__ = ("_task",)
 
-    def __init__(self, frame: bytes) -> None:
-        super().__init__(frame)
+    def __init__(self, number: int, request: Request, attempts: Attempts) -> None:
+        super().__init__(number, request, attempts)
         self._task: trio.lowlevel.Task | None = None
 
     async def wait(self) -> None:
@@ -92,8 +82,8 @@ class AsyncioRequest(PendingRequest):
 
     __slots__ = ("_settled",)
 
-    def __init__(self, frame: bytes) -> None:
-        super().__init__(frame)
+    def __init__(self, number: int, request: Request, attempts: Attempts) -> None:
+        super().__init__(number, request, attempts)
         self._settled: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     async def wait(self) -> None:
@@ -104,6 +94,7 @@ class AsyncioRequest(PendingRequest):
             self._settled.set_result(None)
 
 
-def pending_request(frame: bytes) -> PendingRequest:
+def pending_request(number: int, request: Request, attempts: Attempts) -> PendingRequest:
     """Create a pending request for the running async library, trio or asyncio."""
-    return (TrioRequest if trio.lowlevel.in_trio_run() else AsyncioRequest)(frame)
+    kind = TrioRequest if trio.lowlevel.in_trio_run() else AsyncioRequest
+    return kind(number, request, attempts)

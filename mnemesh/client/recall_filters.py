@@ -2,18 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sized
+from collections.abc import Mapping, Sized
 from datetime import time
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from mnemesh.client.arguments import Moment, as_tuple, json_text, milliseconds, wrong_type
-from mnemesh.client.exceptions import InvalidArgument, UnusableValue
-from mnemesh.client.wire.values import RecallFilters
+from mnemesh import types
+from mnemesh.client.arguments import (
+    Moment,
+    as_tuple,
+    check_number,
+    json_text,
+    milliseconds,
+    wrong_type,
+)
+from mnemesh.client.exceptions import InvalidArgument
+from mnemesh.client.values import RecallFilters
 
 FiltersLike: TypeAlias = RecallFilters | Mapping[str, Any]
 """The result of `filters`, or a dict of its arguments."""
+_LISTS: Final = ("agent", "project", "kind", "type", "tags", "who")
 
 
 def filters(
@@ -29,7 +38,7 @@ def filters(
     source_id: str | None = None,
     sequence: str | None = None,  # the conversation or file that they are part of
     metadata: Mapping[str, Any] | None = None,
-    **lists: str | Iterable[str] | None,
+    **lists: Any,
 ) -> RecallFilters:
     """Conditions for the hits of a recall; all must hold. See RecallFilters for their meaning.
 
@@ -40,12 +49,14 @@ def filters(
     # kind: `cell`, a memory as stored; `l1`, a summary of similar memories; `l2`, a summary of
     # similar `l1`; `beacon`, an `l2` that was unchanged for a day
     # type: a label such as "fact"; who: the speaker
-    known = ("agent", "project", "kind", "type", "tags", "who")
     for name in lists:
-        if name not in known:
+        if name not in types.HitFilters.__annotations__:
             raise InvalidArgument(f"unknown filter: {name}")
-    named: Mapping[str, tuple[str, ...]] = {
-        name: as_tuple(value, name) for name, value in lists.items() if value is not None
+    if importance_min is not None:
+        check_number(importance_min, "importance_min")
+    given = {name: value for name, value in lists.items() if value is not None}
+    named: dict[str, Any] = {
+        name: as_tuple(given.pop(name), name) for name in _LISTS if name in given
     }
     return RecallFilters(
         **named,
@@ -60,11 +71,12 @@ def filters(
         source_id=source_id,
         sequence=sequence,
         metadata=json_text(metadata),
+        others=tuple(given.items()),
     )
 
 
 def as_filters(given: FiltersLike | None) -> RecallFilters | None:
-    """The `filters` argument of a call, as the protocol has it. Raises InvalidArgument."""
+    """The `filters` argument of a call. Raises InvalidArgument."""
     if given is None or (isinstance(given, Sized) and len(given) == 0):
         return None
     if isinstance(given, RecallFilters):
@@ -78,4 +90,4 @@ def as_filters(given: FiltersLike | None) -> RecallFilters | None:
     try:
         return filters(**conditions)
     except InvalidArgument as error:
-        raise UnusableValue(f"filters: {error}") from None
+        raise InvalidArgument(f"filters: {error}") from None

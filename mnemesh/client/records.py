@@ -17,12 +17,20 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True):
         return found
 
 
+def decode(text: bytes, kind: Any) -> Any:
+    """JSON text as a value of type `kind`. Raises DecodeError."""
+    decoder = _decoder(kind)
+    if decoder is None:
+        return convert(msgspec.json.decode(text), kind)
+    return decoder.decode(text)
+
+
 def convert(value: Any, kind: Any) -> Any:
     """Parsed JSON as a value of type `kind`; unknown keys are ignored. Raises ValidationError.
 
     msgspec does the work, except that it cannot choose between records without a tag.
     """
-    if _is_supported(kind):
+    if _decoder(kind) is not None:
         return msgspec.convert(value, kind)
     origin = get_origin(kind)
     arguments = get_args(kind)
@@ -66,9 +74,9 @@ def _fields(kind: type[Record]) -> tuple[msgspec.structs.FieldInfo, ...]:
 
 
 @cache
-def _is_supported(kind: Any) -> bool:
+def _decoder(kind: Any) -> msgspec.json.Decoder[Any] | None:
+    """None for a type that msgspec cannot decode."""
     try:
-        msgspec.json.Decoder(kind)
+        return msgspec.json.Decoder(kind)
     except TypeError:
-        return False
-    return True
+        return None

@@ -22,13 +22,13 @@ from mnemesh.client.arguments import (
     chat_messages,
     lifetime_seconds,
     local_time,
-    milliseconds,
+    moment_text,
     query_text,
     time_text,
 )
 from mnemesh.client.chat import shortened
 from mnemesh.client.recall_filters import FiltersLike, as_filters
-from mnemesh.client.wire.values import ChatMessage
+from mnemesh.client.values import ChatMessage
 from mnemesh.generated.operations import Api
 
 if TYPE_CHECKING:
@@ -80,7 +80,7 @@ class SessionCalls(ABC):
             sections=cast("Any", [*as_tuple(sections, "sections")]) or None,
             include_general=None if include_general else False,
             filters=as_filters(filters),
-            as_of=_as_of(as_of),
+            as_of=moment_text(as_of, "as_of", day_at=time.max),
             exclude=[*as_tuple(exclude, "exclude")] or None,
             with_ids=with_ids or None,
         )
@@ -99,7 +99,10 @@ class SessionCalls(ABC):
         profile of that time. `now`: its time zone is that of the dates.
         """
         return await self.api.profile(
-            user_id=user_id, max_tokens=max_tokens, as_of=_as_of(as_of), now=local_time(now)
+            user_id=user_id,
+            max_tokens=max_tokens,
+            as_of=moment_text(as_of, "as_of", day_at=time.max),
+            now=local_time(now),
         )
 
     async def start_session(
@@ -136,7 +139,10 @@ class SessionCalls(ABC):
             idempotency_key = uuid4().hex
         return await self.api.append_turns(
             session=session,
-            messages=[_message_fields(each) for each in chat_messages(messages)],
+            messages=[
+                message_fields(each, shortened(each.content, each.role))
+                for each in chat_messages(messages)
+            ],
             user_id=user_id,
             only_new=only_new or None,
             idempotency_key=idempotency_key,
@@ -161,16 +167,11 @@ class SessionCalls(ABC):
         )
 
 
-def _message_fields(message: ChatMessage) -> Any:
+def message_fields(message: ChatMessage, content: str) -> Any:
     """A message in the form of the HTTP API."""
-    fields = {"role": message.role, "content": shortened(message.content, message.role)}
+    fields = {"role": message.role, "content": content}
     if message.name is not None:
         fields["name"] = message.name
     if message.created_ms is not None:
         fields["created_at"] = time_text(message.created_ms)
     return fields
-
-
-def _as_of(moment: Moment | None) -> str | None:
-    at = milliseconds(moment, "as_of", day_at=time.max)
-    return None if at is None else time_text(at)

@@ -9,17 +9,19 @@ import math
 import threading
 import time
 from collections.abc import Callable
-from typing import Final
+from typing import Final, TypeVar
 from weakref import WeakSet
 
 from mnemesh.client.blocking_socket import BlockingSocket, dial
-from mnemesh.client.connection import Destination, R
+from mnemesh.client.connection import Destination
 from mnemesh.client.exceptions import ClientError, Closed
 
 MAX_SOCKETS: Final = 8
 """Calls that run at once. Further calls wait in the order of their arrival."""
 RESTING_SOCKETS: Final = 2
 """Sockets that stay open while no call is running."""
+
+R = TypeVar("R")
 
 
 class SocketPool:

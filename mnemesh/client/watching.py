@@ -10,17 +10,14 @@ from __future__ import annotations
 import logging
 import time
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
-from mnemesh.client.arguments import as_tuple, check_credit
-from mnemesh.client.exceptions import InvalidArgument, Refused
-from mnemesh.client.recall_filters import FiltersLike, as_filters
-from mnemesh.client.results import Delivery, Removal
+from mnemesh.client.records import decode
+from mnemesh.client.results import Delivery, MemoryRecord, Removal
 from mnemesh.client.wire import messages
-from mnemesh.client.wire.readable import id_text
 
 log = logging.getLogger(__name__)
 
@@ -164,47 +161,16 @@ class Inbox:
         return max(1, int(usable_s / self._pace_s))
 
 
-def watch_request(
-    after: int | None,
-    credit: int,
-    about: str | Iterable[str] | None,
-    filters: FiltersLike | None,
-    *,
-    everything: bool,
-    removals: bool,
-) -> messages.Watch:
-    """The request for the arguments of `watch`, with a provisional id. Raises InvalidArgument."""
-    check_credit(credit)
-    if about is None and filters is None and not (everything or removals):
-        return messages.Watch(1, after, credit)
-    subjects = () if about is None else as_tuple(about, "about")
-    if about is not None and not subjects:
-        raise InvalidArgument("about: expected at least one subject")
-    kind = messages.WatchWithRemovals if removals else messages.WatchFor
-    return kind(1, after, credit, subjects, as_filters(filters), everything)
-
-
 def result_of(message: Numbered) -> Delivery | Removal:
     """A message as the consumer gets it."""
     if isinstance(message, messages.Removal):
-        return Removal(message.seq, id_text(message.memory))
-    return Delivery(message.seq, message.memory)
-
-
-def refusal_of(request: messages.Watch, version: int) -> Refused | None:
-    """The error if a node with this protocol version would not understand the request."""
-    if version < messages.REMOVALS_VERSION and isinstance(request, messages.WatchWithRemovals):
-        text = "removals need a node of version 0.8 or later; upgrade the node"
-        return Refused("node_outdated", text, False)
-    if version >= messages.WISH_VERSION or not isinstance(request, messages.WatchFor):
-        return None
-    text = "about, filters and everything need a node of version 0.7 or later; upgrade the node"
-    return Refused("node_outdated", text, False)
+        return Removal(message.seq, message.memory_id)
+    return Delivery(message.seq, decode(message.memory, MemoryRecord))
 
 
 def _report_gap(reply: messages.Watching) -> int:
     """Log that deliveries were purged before they were read, if any were; returns their number."""
-    if not isinstance(reply, messages.WatchingAfterGap):
+    if not reply.missed:
         return 0
     log.warning(
         "the watch has missed %d deliveries after number %d, which the node no longer keeps",

@@ -12,8 +12,9 @@ from collections.abc import (
     Sequence,
 )
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Literal, Never, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
+from mnemesh import types
 from mnemesh.client.arguments import (
     Lifetime,
     MemoryRef,
@@ -32,17 +33,17 @@ from mnemesh.client.results import (
     Deleted,
     Forgotten,
     FoundMany,
+    HistoryEntry,
+    ItemRecord,
     ListedPage,
+    MemoryRecord,
+    Outcome,
     Remembered,
     StoredConversation,
 )
-from mnemesh.client.wire.values import (
+from mnemesh.client.values import (
     DEFAULT_ITEM_VISIBILITY,
     DEFAULT_VISIBILITY,
-    HistoryEntry,
-    ItemRecord,
-    MemoryRecord,
-    Outcome,
 )
 
 if TYPE_CHECKING:
@@ -52,11 +53,7 @@ T = TypeVar("T")
 
 
 class BlockingCalls(ABC):
-    """The methods of `BlockingClient` that run a method of `Client` and wait for its result.
-
-    The released signatures end in `**`, so these do too. Its type `Never` makes a type checker
-    reject an unknown keyword; at run time it raises TypeError.
-    """
+    """The methods of `BlockingClient` that run a method of `Client` and wait for its result."""
 
     @abstractmethod
     def _call(self, work: Callable[[Client], Awaitable[T]]) -> T: ...
@@ -80,7 +77,6 @@ class BlockingCalls(ABC):
         request_id: str | None = None,
         dry_run: bool = False,
         wait: bool = True,
-        **unknown: Never,
     ) -> types.ErasureInfo:
         """Erase an agent of this node with all its memories, on all nodes; it may have retired.
 
@@ -96,7 +92,6 @@ class BlockingCalls(ABC):
                 request_id=request_id,
                 dry_run=dry_run,
                 wait=wait,
-                **unknown,
             )
         )
 
@@ -126,7 +121,6 @@ class BlockingCalls(ABC):
         hints: str | Iterable[str] = (),
         scrub: bool | None = None,
         user_id: str | None = None,
-        **unknown: Never,
     ) -> Remembered:
         """Store a memory; it is committed when this returns.
 
@@ -177,19 +171,18 @@ class BlockingCalls(ABC):
                 hints=hints,
                 scrub=scrub,
                 user_id=user_id,
-                **unknown,
             )
         )
 
     def remember_batch(
-        self, drafts: Iterable[DraftLike], *, user_id: str | None = None, **unknown: Never
+        self, drafts: Iterable[DraftLike], *, user_id: str | None = None
     ) -> Sequence[Outcome]:
         """Store up to 500 memories in one commit; an invalid one has `fault` set in its outcome.
 
         Each is a text, a MemoryDraft, or a dict with the arguments of `remember` other than `facts`
         and `hints`. A value of the wrong type raises InvalidArgument, and nothing is stored.
         """
-        return self._call(lambda client: client.remember_batch(drafts, user_id=user_id, **unknown))
+        return self._call(lambda client: client.remember_batch(drafts, user_id=user_id))
 
     def remember_messages(
         self,
@@ -204,7 +197,6 @@ class BlockingCalls(ABC):
         ttl_s: Lifetime | None = None,
         scrub: bool = True,
         user_id: str | None = None,
-        **unknown: Never,
     ) -> StoredConversation:
         """Store a conversation: each message is a memory with its speaker, time and position.
 
@@ -228,7 +220,6 @@ class BlockingCalls(ABC):
                 ttl_s=ttl_s,
                 scrub=scrub,
                 user_id=user_id,
-                **unknown,
             )
         )
 
@@ -250,7 +241,6 @@ class BlockingCalls(ABC):
         user_id: str | None = None,
         include_general: bool = True,
         all_users: bool = False,
-        **unknown: Never,
     ) -> Answer:
         """Search memories by text or vector, best match first.
 
@@ -283,21 +273,16 @@ class BlockingCalls(ABC):
                 user_id=user_id,
                 include_general=include_general,
                 all_users=all_users,
-                **unknown,
             )
         )
 
-    def get(
-        self, memory_id: MemoryRef, *, user_id: str | None = None, **unknown: Never
-    ) -> MemoryRecord:
+    def get(self, memory_id: MemoryRef, *, user_id: str | None = None) -> MemoryRecord:
         """One memory. Raises Refused with code `not_found`."""
-        return self._call(lambda client: client.get(memory_id, user_id=user_id, **unknown))
+        return self._call(lambda client: client.get(memory_id, user_id=user_id))
 
-    def get_many(
-        self, memory_ids: Iterable[MemoryRef], *, user_id: str | None = None, **unknown: Never
-    ) -> FoundMany:
+    def get_many(self, memory_ids: Iterable[MemoryRef], *, user_id: str | None = None) -> FoundMany:
         """Up to 200 memories by id; those that the agent cannot read are in `missing_ids`."""
-        return self._call(lambda client: client.get_many(memory_ids, user_id=user_id, **unknown))
+        return self._call(lambda client: client.get_many(memory_ids, user_id=user_id))
 
     def list(
         self,
@@ -308,7 +293,6 @@ class BlockingCalls(ABC):
         user_id: str | None = None,
         include_general: bool = True,
         all_users: bool = False,
-        **unknown: Never,
     ) -> ListedPage:
         """Memories that the agent may read, newest first; a `sequence` or a team's run in order.
 
@@ -322,7 +306,6 @@ class BlockingCalls(ABC):
                 user_id=user_id,
                 include_general=include_general,
                 all_users=all_users,
-                **unknown,
             )
         )
 
@@ -341,7 +324,6 @@ class BlockingCalls(ABC):
         metadata: Mapping[str, Any] | None = None,
         if_version: str | None = None,
         user_id: str | None = None,
-        **unknown: Never,
     ) -> MemoryRecord:
         """Change the given fields and return the updated memory.
 
@@ -362,7 +344,6 @@ class BlockingCalls(ABC):
                 metadata=metadata,
                 if_version=if_version,
                 user_id=user_id,
-                **unknown,
             )
         )
 
@@ -378,11 +359,9 @@ class BlockingCalls(ABC):
         """
         return self._call(lambda client: client.delete(*memory_ids, reason=reason, user_id=user_id))
 
-    def recover(
-        self, memory_id: MemoryRef, *, user_id: str | None = None, **unknown: Never
-    ) -> MemoryRecord:
+    def recover(self, memory_id: MemoryRef, *, user_id: str | None = None) -> MemoryRecord:
         """Restore a deleted memory and return it."""
-        return self._call(lambda client: client.recover(memory_id, user_id=user_id, **unknown))
+        return self._call(lambda client: client.recover(memory_id, user_id=user_id))
 
     def forget(
         self,
@@ -405,7 +384,6 @@ class BlockingCalls(ABC):
         all_agents: bool = False,
         dry_run: bool = False,
         wait: bool = True,
-        **unknown: Never,
     ) -> types.ErasureInfo:
         """Erase everything that this agent stores for a user, with its copies on other nodes.
 
@@ -435,15 +413,14 @@ class BlockingCalls(ABC):
                 all_agents=all_agents,
                 dry_run=dry_run,
                 wait=wait,
-                **unknown,
             )
         )
 
     def history(
-        self, memory_id: MemoryRef, *, user_id: str | None = None, **unknown: Never
+        self, memory_id: MemoryRef, *, user_id: str | None = None
     ) -> Sequence[HistoryEntry]:
         """The events of a memory, oldest first, also of a forgotten one."""
-        return self._call(lambda client: client.history(memory_id, user_id=user_id, **unknown))
+        return self._call(lambda client: client.history(memory_id, user_id=user_id))
 
     def ping(self) -> float:
         """The round-trip time in seconds."""
@@ -459,7 +436,6 @@ class BlockingCalls(ABC):
         ttl_s: Lifetime | None = None,
         visibility: str = DEFAULT_ITEM_VISIBILITY,
         shared: bool = False,
-        **unknown: Never,
     ) -> None:
         """Store a JSON object under a key, replacing any existing item.
 
@@ -477,7 +453,6 @@ class BlockingCalls(ABC):
                 ttl_s=ttl_s,
                 visibility=visibility,
                 shared=shared,
-                **unknown,
             )
         )
 
@@ -487,7 +462,6 @@ class BlockingCalls(ABC):
         *,
         visibility: str = DEFAULT_ITEM_VISIBILITY,
         shared: bool = False,
-        **unknown: Never,
     ) -> None:
         """`put_item` for several items, each a dict such as `{"namespace", "key", "value"}`.
 
@@ -495,50 +469,35 @@ class BlockingCalls(ABC):
         once. After an error some may be stored.
         """
         return self._call(
-            lambda client: client.put_items(items, visibility=visibility, shared=shared, **unknown)
+            lambda client: client.put_items(items, visibility=visibility, shared=shared)
         )
 
     def get_item(
-        self,
-        namespace: Labels,
-        key: str,
-        *,
-        refresh_ttl: bool = True,
-        shared: bool = False,
-        **unknown: Never,
+        self, namespace: Labels, key: str, *, refresh_ttl: bool = True, shared: bool = False
     ) -> ItemRecord | None:
         """The item under a key, or None. `refresh_ttl` restarts its TTL.
 
         `shared`: the newest value, whichever agent of the project put it.
         """
         return self._call(
-            lambda client: client.get_item(
-                namespace, key, refresh_ttl=refresh_ttl, shared=shared, **unknown
-            )
+            lambda client: client.get_item(namespace, key, refresh_ttl=refresh_ttl, shared=shared)
         )
 
     def get_items(
-        self,
-        keys: Iterable[KeyLike],
-        *,
-        refresh_ttl: bool = True,
-        shared: bool = False,
-        **unknown: Never,
+        self, keys: Iterable[KeyLike], *, refresh_ttl: bool = True, shared: bool = False
     ) -> Sequence[ItemRecord]:
         """`get_item` for several, in the order of their keys; missing ones are left out."""
         return self._call(
-            lambda client: client.get_items(keys, refresh_ttl=refresh_ttl, shared=shared, **unknown)
+            lambda client: client.get_items(keys, refresh_ttl=refresh_ttl, shared=shared)
         )
 
-    def delete_items(
-        self, keys: Iterable[KeyLike], *, shared: bool = False, **unknown: Never
-    ) -> int:
+    def delete_items(self, keys: Iterable[KeyLike], *, shared: bool = False) -> int:
         """Delete items by namespace and key; returns how many existed.
 
         They are deleted as memories are, see `delete`. `shared` deletes the keys for colleagues
         too, whoever put them, and cannot be undone with `recover`.
         """
-        return self._call(lambda client: client.delete_items(keys, shared=shared, **unknown))
+        return self._call(lambda client: client.delete_items(keys, shared=shared))
 
     def search_items(
         self,
@@ -550,7 +509,6 @@ class BlockingCalls(ABC):
         offset: int = 0,
         refresh_ttl: bool = True,
         shared: bool = False,
-        **unknown: Never,
     ) -> Sequence[ItemRecord]:
         """The items in a namespace and below: the nearest to `query` first, else the newest.
 
@@ -569,7 +527,6 @@ class BlockingCalls(ABC):
                 offset=offset,
                 refresh_ttl=refresh_ttl,
                 shared=shared,
-                **unknown,
             )
         )
 
@@ -582,7 +539,6 @@ class BlockingCalls(ABC):
         limit: int = 100,
         offset: int = 0,
         shared: bool = False,
-        **unknown: Never,
     ) -> Sequence[tuple[str, ...]]:
         """Non-empty namespaces with this prefix and suffix, sorted; `*` matches any label.
 
@@ -597,7 +553,6 @@ class BlockingCalls(ABC):
                 limit=limit,
                 offset=offset,
                 shared=shared,
-                **unknown,
             )
         )
 
@@ -617,7 +572,6 @@ class BlockingCalls(ABC):
         as_of: Moment | None = None,
         exclude: Iterable[str] = (),
         with_ids: bool = False,
-        **unknown: Never,
     ) -> types.PromptContext:
         """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
 
@@ -644,7 +598,6 @@ class BlockingCalls(ABC):
                 as_of=as_of,
                 exclude=exclude,
                 with_ids=with_ids,
-                **unknown,
             )
         )
 
@@ -655,7 +608,6 @@ class BlockingCalls(ABC):
         max_tokens: int | None = None,
         as_of: Moment | None = None,
         now: datetime | str | None = None,
-        **unknown: Never,
     ) -> types.UserProfile:
         """What is known about a user whatever the prompt, as a `text` and as `entries`.
 
@@ -663,24 +615,15 @@ class BlockingCalls(ABC):
         profile of that time. `now`: its time zone is that of the dates.
         """
         return self._call(
-            lambda client: client.profile(
-                user_id, max_tokens=max_tokens, as_of=as_of, now=now, **unknown
-            )
+            lambda client: client.profile(user_id, max_tokens=max_tokens, as_of=as_of, now=now)
         )
 
     def start_session(
-        self,
-        session: str,
-        *,
-        user_id: str | None = None,
-        harness: str | None = None,
-        **unknown: Never,
+        self, session: str, *, user_id: str | None = None, harness: str | None = None
     ) -> types.SessionInfo:
         """Start a session under a key of your choice, or reopen it; `harness` names the program."""
         return self._call(
-            lambda client: client.start_session(
-                session, user_id=user_id, harness=harness, **unknown
-            )
+            lambda client: client.start_session(session, user_id=user_id, harness=harness)
         )
 
     def append_turns(
@@ -696,7 +639,6 @@ class BlockingCalls(ABC):
         visibility: Literal["global", "private"] | None = None,
         scrub: bool = True,
         ttl_s: Lifetime | None = None,
-        **unknown: Never,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
@@ -720,7 +662,6 @@ class BlockingCalls(ABC):
                 visibility=visibility,
                 scrub=scrub,
                 ttl_s=ttl_s,
-                **unknown,
             )
         )
 
@@ -731,11 +672,10 @@ class BlockingCalls(ABC):
         user_id: str | None = None,
         summary: str | None = None,
         scrub: bool = True,
-        **unknown: Never,
     ) -> types.SessionInfo:
         """End a session; without a `summary` it gets an extractive one. `scrub` is as for turns."""
         return self._call(
             lambda client: client.end_session(
-                session, user_id=user_id, summary=summary, scrub=scrub, **unknown
+                session, user_id=user_id, summary=summary, scrub=scrub
             )
         )

@@ -73,7 +73,7 @@ class AgentInfo(Record, frozen=True, kw_only=True):
     policy_group: str | None
     project: str | None
     serves_users: bool
-    project_id: str | None = None
+    project_id: str | None
 
 
 class AgentList(Record, frozen=True, kw_only=True):
@@ -290,6 +290,24 @@ class AssertionPage(Record, frozen=True, kw_only=True):
     items: list[AssertionInfo]
 
 
+class BatchFault(Record, frozen=True, kw_only=True):
+    """Why a memory of a batch was not stored."""
+
+    error: str
+    code: str
+    retryable: bool
+
+
+class BriefOutcome(Record, frozen=True, kw_only=True):
+    """What became of a memory of a `brief` batch; it has either an `id` or a `fault`."""
+
+    id: str | None = None
+    deduped: bool | None = None
+    merged: list[str] | None = None
+    scrubbed: bool | None = None
+    fault: BatchFault | None = None
+
+
 class Caller(Record, frozen=True, kw_only=True):
     """The caller's permissions, and the setting `auth.mode`. `node_id` needs any permission."""
 
@@ -380,6 +398,7 @@ class ChangedMemory(Record, frozen=True, kw_only=True):
     origin_node: str
     superseded_at: datetime | None
     tags: list[str]
+    foreign: bool
     unconfirmed: bool | None = None
     user_id: str | None = None
     node: str | None = None
@@ -723,18 +742,44 @@ class DuplicateMemory(Record, frozen=True, kw_only=True):
     """A memory that existed already; `merged` names the fields that the call changed in it."""
 
     id: str
-    type: str
-    tags: str
-    pinned: bool
-    importance: float
+    kind: str
+    agent_id: str
+    agent: str | None
+    project: str | None
+    scope: str | None
     content: str
+    type: str
+    who: str | None
+    importance: float
+    pinned: bool
+    visibility: str
+    source_type: str | None
+    source_id: str | None
+    metadata: dict[str, Any]
+    sequence: str | None
+    position: int | None
+    expires_at: datetime | None
+    created_at: datetime
+    updated_at: datetime
     version: str
+    idempotency_key: str | None
+    seen_count: int
+    access_count: int
+    superseded_by: str | None
+    updated_by: str | None
+    origin_node: str
+    superseded_at: datetime | None
+    tags: list[str]
+    foreign: bool
+    unconfirmed: bool | None = None
+    user_id: str | None = None
+    node: str | None = None
     embedded: bool
     deduped: bool
-    merged: list[str] | None = None
     status: int | None = None
     operations: list[FactOutcome] | None = None
     scrubbed: bool | None = None
+    merged: list[str]
 
 
 class DuplicateName(Record, frozen=True, kw_only=True):
@@ -819,7 +864,7 @@ class EntityRule(Record, frozen=True, kw_only=True):
     """A constraint that the knowledge graph has for an entity in the query."""
 
     entity: str
-    content: str | None
+    content: str
     importance: float
 
 
@@ -938,11 +983,11 @@ class ErasureSummary(Record, frozen=True, kw_only=True):
     due_by: datetime
     kind: str
     name: str | None
-    ticket: str | None = None
-    within: str | None = None
-    outcome: str | None = None
-    left: list[str] | None = None
-    confirmed: bool | None = None
+    ticket: str | None
+    within: str | None
+    outcome: str
+    left: list[str]
+    confirmed: bool | None
 
 
 class ErrorBody(Record, frozen=True, kw_only=True):
@@ -1404,7 +1449,6 @@ class HitInfo(Record, frozen=True, kw_only=True):
     version: str
     tags: list[str]
     foreign: bool
-    entities: list[str]
     score: float
     source: str
     tier: str
@@ -1482,7 +1526,7 @@ class ImportLine(TypedDict, total=False):
     sequence: str
     position: int
     idempotency_key: str
-    ttl_seconds: int
+    ttl_seconds: float
     expires_at: datetime | date | str
     created_at: datetime | date | str
     replaces: Sequence[str]
@@ -1589,6 +1633,8 @@ class Item(Record, frozen=True, kw_only=True):
     id: str
     created_at: datetime
     updated_at: datetime
+    created_us: int
+    updated_us: int
     expires_at: datetime | None
     score: float | None
 
@@ -1600,7 +1646,7 @@ class ItemInput(TypedDict, total=False):
     key: Required[str]
     value: Required[Mapping[str, Any]]
     index: Sequence[str]
-    ttl_seconds: int
+    ttl_seconds: float
 
 
 class ItemList(Record, frozen=True, kw_only=True):
@@ -2001,6 +2047,7 @@ class MemoryInfo(Record, frozen=True, kw_only=True):
     origin_node: str
     superseded_at: datetime | None
     tags: list[str]
+    foreign: bool
     unconfirmed: bool | None = None
     user_id: str | None = None
     node: str | None = None
@@ -2027,7 +2074,7 @@ class MemoryInput(TypedDict, total=False):
     sequence: str
     position: int
     idempotency_key: str
-    ttl_seconds: int
+    ttl_seconds: float
     expires_at: datetime | date | str
     created_at: datetime | date | str
     replaces: Sequence[str]
@@ -2120,7 +2167,7 @@ class MeshStatus(Record, frozen=True, kw_only=True):
 
 
 class MeshSummary(Record, frozen=True, kw_only=True):
-    """The peers that a recall queried; `explain` adds `nodes` and `bestUnasked`."""
+    """The peers that a recall queried; `explain` adds `bestUnasked`."""
 
     members: int
     unreachable: int
@@ -2129,7 +2176,7 @@ class MeshSummary(Record, frozen=True, kw_only=True):
     late: list[LateNode]
     partial: bool
     reason: str | None
-    nodes: list[QueriedNode] | None = None
+    nodes: list[QueriedNode]
     best_unasked: float | None = field(default=None, name="bestUnasked")
 
 
@@ -2191,10 +2238,11 @@ class Neighbour(Record, frozen=True, kw_only=True):
     origin_node: str
     superseded_at: datetime | None
     tags: list[str]
+    foreign: bool
     unconfirmed: bool | None = None
     user_id: str | None = None
     node: str | None = None
-    side: str | None = None
+    side: str
 
 
 class NetworkNode(Record, frozen=True, kw_only=True):
@@ -2208,7 +2256,7 @@ class NetworkNode(Record, frozen=True, kw_only=True):
 
 
 class NewMemory(Record, frozen=True, kw_only=True):
-    """A memory that was just stored; `tags` are comma-separated.
+    """A memory that was just stored.
 
     It is `scrubbed` if the node has removed credentials or private text from it.
     """
@@ -2241,14 +2289,16 @@ class NewMemory(Record, frozen=True, kw_only=True):
     updated_by: str | None
     origin_node: str
     superseded_at: datetime | None
-    tags: str
+    tags: list[str]
+    foreign: bool
+    unconfirmed: bool | None = None
+    user_id: str | None = None
+    node: str | None = None
     embedded: bool
     deduped: bool
     status: int | None = None
     operations: list[FactOutcome] | None = None
     scrubbed: bool | None = None
-    user_id: str | None = None
-    node: str | None = None
 
 
 class NewTicket(Record, frozen=True, kw_only=True):
@@ -2355,7 +2405,7 @@ class OutdatedFact(Record, frozen=True, kw_only=True):
 
 
 class OwnFilters(TypedDict, total=False):
-    """Filters for memories of the agent; lists may be comma-separated. See `storage/filters.py`."""
+    """Filters for memories of the agent; lists may be comma-separated."""
 
     project: Sequence[str]
     type: Sequence[str]
@@ -3092,7 +3142,7 @@ class StageInfo(Record, frozen=True, kw_only=True):
 class StoredBatch(Record, frozen=True, kw_only=True):
     """The result of each memory of a batch, and their counts."""
 
-    results: list[NewMemory | DuplicateMemory | ErrorBody]
+    results: list[NewMemory | DuplicateMemory | ErrorBody | BriefOutcome]
     stored: int
     deduped: int
     failed: int
@@ -3165,8 +3215,8 @@ class SubjectMatches(Record, frozen=True, kw_only=True):
     node_id: str
     other_projects: int
     not_searched: list[UnsearchedNode]
+    node_name: str | None
     limit: int | None = None
-    node_name: str | None = None
     next_cursor: str | None = field(default=None, name="nextCursor")
 
 
@@ -3401,7 +3451,7 @@ class UnsearchedNode(Record, frozen=True, kw_only=True):
 
     node_id: str
     address: str | None
-    name: str | None = None
+    name: str | None
 
 
 class Usage(Record, frozen=True, kw_only=True):
@@ -3540,8 +3590,3 @@ class Witness(Record, frozen=True, kw_only=True):
 
     node_id: str
     size: int
-
-
-# The names of earlier releases.
-node__admin__operations__model__ModelState = EmbeddingModelState
-node__memory__operations__pipeline__ModelState = LanguageModelState

@@ -1,4 +1,4 @@
-"""The generic call of the agent port: any operation by name, with the JSON of the HTTP API."""
+"""The call of the agent port: any operation by name, with the JSON of the HTTP API."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def invoke(
     call: Call, request: messages.Invoke, send: Callable[[bytes], Awaitable[None]]
 ) -> messages.Result:
     """Run an admitted call, and `send` the frames of all parts of its result but the last."""
-    reply = await call.reply(_input(call.operation, request.input))
+    reply = await call.reply(read_input(call.operation, request.input))
 
     async def send_parts(data: bytes) -> None:
         for start in range(0, len(data), PART_BYTES):
@@ -48,11 +48,13 @@ async def invoke(
                 await send_parts(data)
         return messages.Result(request.id, reply.media_type, b"")
     body = encode(reply.body) if reply.raw is None else reply.raw
-    await send_parts(body[:-PART_BYTES])
+    if len(body) > PART_BYTES:
+        await send_parts(body[:-PART_BYTES])
     return messages.Result(request.id, reply.media_type, body[-PART_BYTES:])
 
 
-def _input(operation: Operation[Any, Any], raw: bytes) -> Any:
+def read_input(operation: Operation[Any, Any], raw: bytes) -> Any:
+    """The validated input of a request. Raises InvalidInput."""
     if exceeds_elements([raw]):
         raise InvalidInput(f"the input has more than {MAX_ELEMENTS} objects, arrays and strings")
     if raw.lstrip()[:1] != b"{":

@@ -26,7 +26,7 @@ from mnemesh.client.wire.codec import encode
 from mnemesh.client.wire.messages import MAX_HELLO
 from node.access.authority import Credential
 from node.access.refusals import TooManyConnections
-from node.agentport import views
+from node.agentport.failures import failed
 from node.agentport.session import AgentSession
 from node.agentport.settings import PortSettings
 from node.services import Services
@@ -179,7 +179,7 @@ class Connections:
         with trio.move_on_after(self._settings.hello_s):
             async with self._refusing:
                 await stream.receive_some(MAX_HELLO)
-                await stream.send_all(encode(views.failed(0, error)))
+                await stream.send_all(encode(failed(0, error)))
 
     def _may_connect(self, credential: Credential) -> bool:
         """Whether a token has at most half of all connections, including its new one."""

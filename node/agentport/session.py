@@ -1,6 +1,6 @@
 """Serves one connection of the agent port, the binary protocol for agents.
 
-Requests run concurrently, each with a deadline, and replies are sent in any order. The remembers
+Requests run concurrently, and replies are sent in any order. The remembers
 that are received together share a commit. A read-only request that arrives alone runs in the task
 that has received it; if it has to wait, a new task goes on receiving. Writes start one turn of the
 event loop later, so that those of a client that has hung up meanwhile are dropped.
@@ -12,38 +12,40 @@ connection when sending takes longer than `send_s` or a message violates the pro
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeGuard
+from typing import Any, Final, NamedTuple, TypeAlias
 
-import msgspec
 import trio
 
 from mnemesh.client.exceptions import ProtocolError
 from mnemesh.client.wire import messages
-from mnemesh.client.wire.codec import FrameBuffer, FrameTooLarge, encode, read_request
-from mnemesh.client.wire.values import Users
+from mnemesh.client.wire.codec import FrameBuffer, encode, read_request
 from node.access.authority import NO_CREDENTIAL, TRUSTED_LOCAL, Authority, Credential
 from node.access.refusals import TooManyConnections, TooManyWatches
-from node.agentport import no_wait, views
-from node.agentport.envelopes import NO_TERMS, WriteTerms, unwrap
-from node.agentport.invoke import invoke, operation_named
-from node.agentport.message_table import MESSAGES
-from node.agentport.remember_group import GroupedRemember, GroupReply, RememberGroup
+from node.agentport import no_wait
+from node.agentport.failures import check_version, failed
+from node.agentport.invoke import invoke, operation_named, read_input
+from node.agentport.remember_group import (
+    GroupedRemember,
+    GroupReply,
+    RememberGroup,
+    can_share_commit,
+)
 from node.agentport.settings import PortSettings
 from node.agentport.subscription import DeliveryWindow, deliver, send_detached
 from node.agents.operations.agents import ConnectInput, connect
 from node.api.operation import Call, Operation
 from node.api.table import OPERATIONS
 from node.memory.delivery.feed import Feed
+from node.memory.operations.watch import watch
 from node.memory.operations.writes import remember
-from node.search.operations.recall import recall
 from node.search.query import now_ms
 from node.services import Services
 from storage.errors import MnemeshError, NotFound, ScopeErased
-from storage.model import AgentId, AgentProfile, id_text
-from storage.users import GENERAL
+from storage.model import AgentId, AgentProfile, Hlc, id_text
 
 log = logging.getLogger(__name__)
 
@@ -53,6 +55,13 @@ WRITE_BYTES: Final = 256 * 1024
 """Approximate maximum bytes per socket write, which may take `send_s`."""
 CLOSE_S: Final = 1.0
 """Seconds allowed for sending the reason before the connection is closed."""
+BRIEF: Final = frozenset(
+    (
+        *("remember", "remember_batch", "recall", "get", "get_many", "list", "history", "recover"),
+        *("put_items", "get_items", "search_items", "list_namespaces"),
+    )
+)
+"""The operations that have a deadline. Others, such as an export or a sweep, may take minutes."""
 NO_REQUEST: Final = 0
 """The request id of a failure that ends the whole connection."""
 
@@ -63,6 +72,16 @@ AgentOrError: TypeAlias = AgentProfile | MnemeshError
 The error is passed on as a value because some operations never ask. A client whose agent was erased
 can thus still follow the erasure, while its recalls fail.
 """
+
+
+class WriteTerms(NamedTuple):
+    """What a write brings along; see the fields of `Call` with these names."""
+
+    seen: Hlc | None = None
+    is_general: bool = False
+
+
+NO_TERMS: Final = WriteTerms()
 
 
 class DeadlineExceeded(MnemeshError):
@@ -102,7 +121,6 @@ class AgentSession:
         """Whether the hello was accepted."""
         self._wanted_agent: str | None = None  # as the hello names it
         self._agent_id = b""  # empty until the connection is bound to an agent
-        self._version = messages.VERSION
         self._buffer = FrameBuffer(messages.MAX_HELLO)
         self._sending = trio.Lock()
         self._unsent_bytes = 0
@@ -130,7 +148,7 @@ class AgentSession:
                     return
         except (MnemeshError, ProtocolError) as error:
             with trio.move_on_after(CLOSE_S):  # cancelling first could truncate a reply
-                await self._send(encode(views.failed(NO_REQUEST, error)))
+                await self._send(encode(failed(NO_REQUEST, error)))
         nursery.cancel_scope.cancel()
 
     # --- handshake -------------------------------------------------------------------------
@@ -147,9 +165,7 @@ class AgentSession:
             hello = read_request(frames[0])
             if not isinstance(hello, messages.Hello):
                 raise ProtocolError("the first message must be a hello")
-            if hello.version > messages.VERSION:
-                raise ProtocolError(f"the protocol version must be at most {messages.VERSION}")
-            self._version = hello.version
+            check_version(hello)
             self.credential = self._identify(hello.token)
             if not self._may_connect(self.credential):
                 raise TooManyConnections(
@@ -179,10 +195,15 @@ class AgentSession:
         context = self._services.search
         node = self._services.local
         model = context.embedder
-        fields = (node.node_id, name, model.model_id, model.dimension, now_ms(context))
-        if self._version < messages.TIMED_VERSION:
-            return messages.Welcome(self._version, *fields)
-        return messages.TimedWelcome(self._version, *fields, node.clock.now())
+        return messages.Welcome(
+            version=messages.VERSION,
+            node=node.node_id,
+            agent=name,
+            model=model.model_id,
+            dimension=model.dimension,
+            now_ms=now_ms(context),
+            time=node.clock.now(),
+        )
 
     def _identify(self, token: str | None) -> Credential:
         if self._local and token is None:
@@ -225,37 +246,15 @@ class AgentSession:
         agent: AgentOrError | None,
         terms: WriteTerms = NO_TERMS,
     ) -> Call:
-        chosen = agent.users if isinstance(agent, AgentProfile) else GENERAL
         return Call(
             self._services,
             self._authority,
             self.credential,
             operation,
             agent,
-            chosen=chosen,
             seen=terms.seen,
             is_general=terms.is_general,
         )
-
-    def _for_users(
-        self, agent: AgentProfile, users: Users, request: messages.NumberedRequest
-    ) -> tuple[AgentOrError, messages.NumberedRequest]:
-        """The agent as it acts for these users, or why it cannot, and the request to run."""
-        try:
-            call = self._call(recall, agent).for_user(
-                users.user_id, general=users.include_general, all_users=users.all_users
-            )
-        except MnemeshError as error:
-            return error, request
-        if (
-            isinstance(request, messages.Remember)
-            and call.user_id
-            and request.draft.user_id is None
-        ):
-            # With the user in its draft, it can share a commit with those of other users.
-            draft = msgspec.structs.replace(request.draft, user_id=call.user_id)
-            return agent, msgspec.structs.replace(request, draft=draft)
-        return replace(agent, users=call.users), request
 
     # --- requests ----------------------------------------------------------------------------
 
@@ -310,43 +309,36 @@ class AgentSession:
         """
         own = await self._own_agent()
         group: RememberGroup | None = None
+        group_key = None
         for body in frames:
-            request, terms, agent_id, users = unwrap(body)
+            request = read_request(body)
+            if isinstance(request, messages.Hello):
+                raise ProtocolError("only the first message may be a hello")
             if isinstance(request, messages.Control):
                 self._control(request)
                 continue
-            named = own if agent_id is None else await self._look_up(id_text(agent_id))
-            agent = named
-            if users is not None and isinstance(named, AgentProfile):
-                agent, request = self._for_users(named, users, request)
-            if isinstance(agent, MnemeshError) and _needs_agent(request, users):
-                await self._send(encode(views.failed(request.id, agent)))
-            elif _is_plain_remember(request) and agent == named:
-                # A group is one call, with one agent and terms. Only the drafts name its users,
-                # so a remember for which `_for_users` has changed the agent runs alone.
-                if group is not None and (group.agent, group.terms) != (agent, terms):
+            agent = own if request.agent is None else await self._look_up(id_text(request.agent))
+            if isinstance(request, messages.Invoke) and can_share_commit(request):
+                key = agent, _terms(request)  # a group is one call; only the inputs name its users
+                if key != group_key:
                     self._start_group(nursery, group)
                     group = None
-                group = await self._add_to_group(nursery, group, agent, request, len(body), terms)
-            else:
-                self._start_group(nursery, group)
-                group = None
-                work = await self._admit(nursery, agent, request, len(body), terms)
-                if work is None:
-                    continue
-                if len(frames) == 1 and _only_reads(request):
-                    return work
-                nursery.start_soon(work)
+                group_key = key
+                group = await self._add_to_group(nursery, group, agent, request)
+                continue
+            self._start_group(nursery, group)
+            group = None
+            work = await self._admit(nursery, agent, request)
+            if work is None:
+                continue
+            if len(frames) == 1 and _only_reads(request):
+                return work
+            nursery.start_soon(work)
         self._start_group(nursery, group)
         return None
 
     async def _admit(
-        self,
-        nursery: trio.Nursery,
-        agent: AgentOrError,
-        request: messages.NumberedRequest,
-        size: int,
-        terms: WriteTerms,
+        self, nursery: trio.Nursery, agent: AgentOrError, request: messages.Invoke | messages.Watch
     ) -> Work | None:
         """The work of a request, once it has a slot; None if it is refused."""
         self._check_unused(request.id)
@@ -355,7 +347,7 @@ class AgentSession:
             error = TooManyWatches(
                 f"a connection can have at most {self._settings.watches} watches for each agent"
             )
-            await self._send(encode(views.failed(request.id, error)))
+            await self._send(encode(failed(request.id, error)))
             return None
         scope = self._running[request.id] = trio.CancelScope()
         if isinstance(request, messages.Watch):
@@ -365,7 +357,7 @@ class AgentSession:
             self._free_slots.acquire_nowait()
         except trio.WouldBlock:
             await self._free_slots.acquire()
-        return partial(self._run_request, nursery, agent, request, size, terms, scope)
+        return partial(self._run_request, nursery, agent, request, scope)
 
     def _has_all_watches(self, agent_id: AgentId) -> bool:
         watches = sum(window.agent_id == agent_id for window in self._windows.values())
@@ -376,9 +368,7 @@ class AgentSession:
         nursery: trio.Nursery,
         group: RememberGroup | None,
         agent: AgentOrError,
-        request: messages.Remember,
-        size: int,
-        terms: WriteTerms,
+        request: messages.Invoke,
     ) -> RememberGroup:
         """Add a remember to `group`, or to a new one; returns that group.
 
@@ -392,8 +382,8 @@ class AgentSession:
             group = None
             await self._free_slots.acquire()
         if group is None:
-            group = RememberGroup(self._call(remember, agent, terms))
-        self._running[request.id] = group.add(request, size)
+            group = RememberGroup(self._call(remember, agent, _terms(request)))
+        self._running[request.id] = group.add(request)
         return group
 
     def _start_group(self, nursery: trio.Nursery, group: RememberGroup | None) -> None:
@@ -419,9 +409,7 @@ class AgentSession:
         self,
         nursery: trio.Nursery,
         agent: AgentOrError,
-        request: messages.NumberedRequest,
-        size: int,
-        terms: WriteTerms,
+        request: messages.Invoke,
         scope: trio.CancelScope,
     ) -> None:
         """Authorize and run one request, and send its reply."""
@@ -429,13 +417,10 @@ class AgentSession:
         with scope:
             if not _only_reads(request):
                 await trio.lowlevel.checkpoint()  # lets a hang-up cancel the write
-            if isinstance(request, messages.Invoke):
-                reply = await self._invoke(nursery, agent, request, size, terms)
-            else:
-                reply = await self._reply(agent, request, size, terms)
+            reply = await self._invoke(nursery, agent, request)
         del self._running[request.id]
         if reply is not None:
-            await self._send(self._encode_reply(request.id, reply))
+            await self._send(encode(reply))
         self._free_slots.release()  # only now, so that the slots limit unsent replies, too
 
     async def _run_group(self, group: RememberGroup) -> None:
@@ -446,7 +431,7 @@ class AgentSession:
             replies = await self._replies(group)
         for request in group.requests:
             del self._running[request.id]
-        for data in _joined([self._encode_reply(reply.id, reply) for reply in replies]):
+        for data in _joined([*map(encode, replies)]):
             await self._send(data)
         for _ in group.requests:
             self._free_slots.release()
@@ -469,69 +454,38 @@ class AgentSession:
     ) -> None:
         """Run a subscription until it fails or is cancelled."""
         reply: messages.Reply | None = None
-        row = MESSAGES[type(request)]
-        call = self._call(row.operation, agent)
         send = partial(send_detached, nursery, self._send)
         try:
             with scope:
+                call = _for_users(self._call(watch, agent), request.users)
                 call.admit()
-                feed: Feed = await call.run(row.read(self._services, request))
-                if self._version < messages.WISH_VERSION:  # such a client cannot be told of a gap
-                    feed.missed = 0
-                await send(encode(row.write(self._services, request, feed)))
+                given = replace(read_input(watch, request.input), after=request.after)
+                feed: Feed = await call.run(given)
+                await send(encode(messages.Watching(request.id, feed.after, feed.missed)))
                 window = self._windows[request.id]
                 await deliver(self._services, request.id, feed, window, send)
         except (MnemeshError, ProtocolError) as error:
-            reply = views.failed(request.id, error)
+            reply = failed(request.id, error)
         finally:
             del self._running[request.id], self._windows[request.id]
         if reply is not None:
             await self._send(encode(reply))
 
-    async def _reply(
-        self, agent: AgentOrError, request: messages.NumberedRequest, size: int, terms: WriteTerms
-    ) -> messages.Reply:
-        try:
-            row = MESSAGES[type(request)]
-            call = self._call(row.operation, agent, terms)
-            call.admit(size=size)
-            with trio.move_on_after(self._settings.request_s):
-                result = await call.run(row.read(self._services, request))
-                return row.write(self._services, request, result)
-            raise DeadlineExceeded
-        except trio.TooSlowError:
-            return views.failed(request.id, DeadlineExceeded())
-        except Exception as error:  # noqa: BLE001 - sent, and logged when unexpected
-            return views.failed(request.id, error)
-
     async def _invoke(
-        self,
-        nursery: trio.Nursery,
-        agent: AgentOrError,
-        request: messages.Invoke,
-        size: int,
-        terms: WriteTerms,
+        self, nursery: trio.Nursery, agent: AgentOrError, request: messages.Invoke
     ) -> messages.Reply:
-        """As over HTTP there is no deadline, since an export or a sweep may take minutes."""
         try:
-            call = self._call(operation_named(request.operation), agent, terms)
-            call.admit(size=size)
-            return await invoke(call, request, partial(send_detached, nursery, self._send))
+            operation = operation_named(request.operation)
+            call = _for_users(self._call(operation, agent, _terms(request)), request.users)
+            call.admit(size=len(request.input))
+            deadline_s = self._settings.request_s if operation.name in BRIEF else math.inf
+            with trio.move_on_after(deadline_s):
+                return await invoke(call, request, partial(send_detached, nursery, self._send))
+            raise DeadlineExceeded
         except Exception as error:  # noqa: BLE001 - sent, and logged when unexpected
-            return views.failed(request.id, error)
+            return failed(request.id, error)
 
     # --- replies -----------------------------------------------------------------------------
-
-    def _encode_reply(self, request_id: int, reply: messages.Reply) -> bytes:
-        """The frame of a reply; hits beyond the maximum length of a frame are dropped."""
-        try:
-            if self._version == messages.FIRST_VERSION and isinstance(reply, messages.Answer):
-                return encode(views.in_first_version(reply))
-            return encode(reply)
-        except FrameTooLarge as error:
-            if isinstance(reply, messages.Answer) and len(reply.hits) > 1:
-                return self._encode_reply(request_id, views.first_half(reply))
-            return encode(views.failed(request_id, error))
 
     async def _send(self, data: bytes) -> None:
         """Send whole frames, one caller at a time. Raises TooSlowError after `send_s`.
@@ -557,26 +511,22 @@ class AgentSession:
             self._drained.unpark_all()
 
 
-def _needs_agent(request: messages.NumberedRequest, users: Users | None) -> bool:
-    """Whether a request is refused at once without an agent.
-
-    An invoked operation decides that itself, unless it is for users: the agent carries those, so it
-    would run without being limited to them.
-    """
-    return users is not None or not isinstance(request, messages.Invoke | messages.Ping)
+def _terms(request: messages.Invoke) -> WriteTerms:
+    return WriteTerms(request.seen, request.users is not None and request.users.is_general)
 
 
-def _is_plain_remember(request: messages.NumberedRequest) -> TypeGuard[messages.Remember]:
-    """Whether it can share a commit: it has no `facts` for the knowledge graph."""
-    return isinstance(request, messages.Remember) and request.facts is None
+def _for_users(call: Call, users: messages.Users | None) -> Call:
+    """The call for the users that its message names. Raises as `Call.for_user`."""
+    if users is None:
+        return call
+    return call.for_user(users.user_id, general=users.include_general)
 
 
-def _only_reads(request: messages.NumberedRequest) -> bool:
-    if isinstance(request, messages.Invoke):
-        operation = OPERATIONS.get(request.operation)
-        return operation is not None and operation.reads_only
-    row = MESSAGES.get(type(request))
-    return row is not None and row.operation.reads_only
+def _only_reads(request: messages.Invoke | messages.Watch) -> bool:
+    if isinstance(request, messages.Watch):
+        return False
+    operation = OPERATIONS.get(request.operation)
+    return operation is not None and operation.reads_only
 
 
 def _joined(frames: Sequence[bytes]) -> Iterator[bytes]:

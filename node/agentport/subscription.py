@@ -9,10 +9,11 @@ import trio
 from mnemesh.client.exceptions import ProtocolError
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode
-from node.agentport import views
+from node.api.results import encode as encode_json
 from node.memory.delivery.feed import Feed, Numbered, RemovedMemory
+from node.memory.operations.results import memory_info
 from node.services import Services
-from storage.model import AgentId
+from storage.model import AgentId, id_text
 
 
 class DeliveryWindow:
@@ -100,5 +101,6 @@ async def deliver(
 
 def _message(services: Services, request_id: int, each: Numbered) -> messages.Reply:
     if isinstance(each, RemovedMemory):
-        return messages.Removal(request_id, each.seq, each.id)
-    return messages.Delivery(request_id, each.seq, views.memory(services, each.memory))
+        return messages.Removal(request_id, each.seq, id_text(each.id))
+    memory = encode_json(memory_info(services, each.memory))
+    return messages.Delivery(request_id, each.seq, memory)

@@ -1,18 +1,15 @@
-"""Inputs of operations: their base class, field types, and parser.
-
-HTTP calls `parse`, which validates. The agent port (the socket API of client libraries) validates
-its messages itself and creates the inputs directly.
-"""
+"""Inputs of operations: their base class, field types, and parser."""
 
 from __future__ import annotations
 
+import binascii
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from inspect import cleandoc
-from typing import Annotated, Any, ClassVar, Final, TypeAlias, TypeVar
+from typing import Annotated, Any, ClassVar, Final, TypeAlias, TypeVar, cast
 from zoneinfo import ZoneInfo
 
 import numpy as np
@@ -27,6 +24,7 @@ from pydantic import (
     GetPydanticSchema,
     TypeAdapter,
     ValidationError,
+    WrapValidator,
 )
 from pydantic_core import CoreSchema
 from pydantic_core.core_schema import no_info_after_validator_function
@@ -42,7 +40,9 @@ from storage.users import MAX_USER_BYTES, user_id_problem
 
 MAX_NAME: Final = 256  # characters
 MAX_SUBJECT_CHARS: Final = 1_024
-MAX_VALUES: Final = 32  # of one filter
+MAX_VALUES: Final = 64  # of one filter
+MAX_SUBJECTS: Final = 32
+MAX_DIMENSION: Final = 8_192
 MAX_REPLACED: Final = 500  # as many as a text has chunks
 MAX_OFFSET: Final = 100_000
 MAX_ELEMENTS: Final = 250_000
@@ -52,6 +52,7 @@ VECTOR: Final = "vector"
 """The JSON format of vectors, whose length depends on the node's model."""
 EARLIEST: Final = datetime(1970, 1, 1, tzinfo=UTC)
 LATEST: Final = datetime(9000, 1, 1, tzinfo=UTC)
+MIN_TTL_S: Final = 0.001
 MAX_TTL_S: Final = 100 * 365 * 86_400
 MAX_MICROS: Final = (LATEST - EARLIEST) // timedelta(microseconds=1)
 CURSOR: Final = "the nextCursor of a previous page"
@@ -196,9 +197,9 @@ def int_if_integral(value: object) -> object:
 def _read_ttl(value: object) -> object:
     if value is None:
         return None
-    value = int_if_integral(value)
-    if isinstance(value, bool) or not isinstance(value, int) or not 0 < value <= MAX_TTL_S:
-        raise expected(f"a whole number of seconds from 1 to {MAX_TTL_S}")
+    is_number = isinstance(value, int | float) and not isinstance(value, bool)
+    if not is_number or not MIN_TTL_S <= cast("float", value) <= MAX_TTL_S:
+        raise expected(f"a number of seconds from {MIN_TTL_S} to {MAX_TTL_S}")
     return value
 
 
@@ -229,8 +230,8 @@ def _read_subjects(value: object) -> object:
     found = _read_array(value)
     if isinstance(found, str):
         return (found,)
-    if isinstance(found, list | tuple) and len(found) > MAX_VALUES:
-        raise field_error(f"has more than {MAX_VALUES} values")
+    if isinstance(found, list | tuple) and len(found) > MAX_SUBJECTS:
+        raise field_error(f"has more than {MAX_SUBJECTS} values")
     return tuple(found) if isinstance(found, list) else found
 
 
@@ -307,6 +308,18 @@ def _read_version(text: str) -> Hlc:
     return int(text, 16)
 
 
+def _read_vector(value: object, read_numbers: Callable[[object], object]) -> object:
+    if not isinstance(value, str):
+        return read_numbers(value)
+    try:
+        vector = np.frombuffer(binascii.a2b_base64(value, strict_mode=True), "<f4")
+    except ValueError:
+        raise expected("a list of numbers, or float32 bytes in base64") from None
+    if not 1 <= len(vector) <= MAX_DIMENSION:
+        raise field_error(f"must have 1 to {MAX_DIMENSION} numbers")
+    return vector
+
+
 def _as_metadata(make: Callable[[dict[str, Any]], T]) -> Callable[[dict[str, Any]], T]:
     """Wrap `make` so that its InvalidInput becomes a validation error of the field."""
 
@@ -346,10 +359,10 @@ LocalTime: TypeAlias = Annotated[_Moment | None, BeforeValidator(read_now)]
 """A time that keeps the caller's zone: ISO 8601 with an offset, with an IANA zone in brackets
 (RFC 9557), or a zone alone for the current time there."""
 Lifetime: TypeAlias = Annotated[
-    Annotated[float, described(type="integer", minimum=1, maximum=MAX_TTL_S)] | None,
+    Annotated[float, described(minimum=MIN_TTL_S, maximum=MAX_TTL_S)] | None,
     BeforeValidator(_read_ttl),
 ]
-"""A time to live in seconds; an integer over HTTP."""
+"""A time to live in seconds."""
 NAME_FORM: Final = rf"^(?!.*\.\.)(?=.*[^ ])[^/{UNPRINTABLE}]+$"
 TAG_FORM: Final = NAME_FORM.replace("[^/", "[^")
 """What `check_name` accepts, as patterns of JSON schema."""
@@ -438,11 +451,11 @@ Names: TypeAlias = Annotated[
     BeforeValidator(_split_names),
     described(minItems=1, maxItems=MAX_VALUES),
 ]
-"""Up to 32 names: a list, comma-separated text, or the JSON text of a list."""
+"""Up to 64 names: a list, comma-separated text, or the JSON text of a list."""
 Subjects: TypeAlias = Annotated[
     tuple[Annotated[NonBlank, Field(max_length=MAX_SUBJECT_CHARS)], ...],
     BeforeValidator(_read_subjects),
-    described(minItems=1, maxItems=MAX_VALUES),
+    described(minItems=1, maxItems=MAX_SUBJECTS),
 ]
 """One text, or up to 32 as a list or as the JSON text of a list."""
 IdText: TypeAlias = Annotated[StorableText, Field(min_length=1, max_length=64)]
@@ -465,12 +478,14 @@ Vector: TypeAlias = Annotated[
     converted(
         Annotated[
             list[Annotated[float, described(minimum=-1, maximum=1)]],
-            Field(min_length=1, max_length=8192),
+            Field(min_length=1, max_length=MAX_DIMENSION),
             described(format=VECTOR),
         ],
         lambda numbers: np.asarray(numbers, np.float32),
     ),
+    WrapValidator(_read_vector),
 ]
+"""A list of numbers, or the base64 text of their bytes as little-endian float32."""
 
 
 def parse_query(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:

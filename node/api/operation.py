@@ -103,8 +103,8 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     route: Route | None = None
     """None for an operation that is part of one transport's own protocol."""
     view: View[I, R] | None = None
-    """Turns what the handler returns into the public result. Operations have one if MCP, A2A or
-    a fast message of the agent port encodes the handler's objects in its own way."""
+    """Turns what the handler returns into the public result. Operations have one if MCP or
+    A2A shows the handler's objects in its own way."""
     rate: str | None = None
     """The key of `auth.rate_limits` that every call counts against."""
     counted: bool = False
@@ -329,7 +329,7 @@ class Call(msgspec.Struct, frozen=True):
             raise InvalidInput("include_general can be false only with a user_id or all_users")
         return msgspec.structs.replace(self, chosen=view)
 
-    def _for_input(self, given: object) -> Call:
+    def for_input(self, given: object) -> Call:
         """The call for the users that an input names."""
         if self.chosen != GENERAL:  # by the transport
             if not self.operation.knows_users:
@@ -384,7 +384,7 @@ class Call(msgspec.Struct, frozen=True):
         barrier = self.services.readers.barrier
         if barrier is not None and self.operation.may_remove:
             return await self._handle_removal(barrier, given)
-        result = await self.operation.handler(self._for_input(given), given)
+        result = await self.operation.handler(self.for_input(given), given)
         await self.services.user_guard.save()
         if self.operation.need == Permission.RECALL:  # the lock may have been lost meanwhile
             self.check_lease()
@@ -393,7 +393,7 @@ class Call(msgspec.Struct, frozen=True):
     async def _handle_removal(self, barrier: Barrier, given: Any) -> Any:
         """Reply only when no reader can return what was removed, by this call or an earlier try."""
         try:
-            result = await self.operation.handler(self._for_input(given), given)
+            result = await self.operation.handler(self.for_input(given), given)
         except (NotFound, Conflict, ScopeErased, Tombstoned):
             await barrier.wait()
             raise
@@ -409,7 +409,7 @@ class Call(msgspec.Struct, frozen=True):
         operation = self.operation
         result = await self.run(given)
         if operation.view is not None:
-            result = operation.view(self._for_input(given), given, result)
+            result = operation.view(self.for_input(given), given, result)
         if isinstance(result, Reply):
             return result
         return Reply(result, 200 if operation.route is None else operation.route.statuses[0])

@@ -24,7 +24,7 @@ Omittable: TypeAlias = T | UnsetType
 Time: TypeAlias = Annotated[str, Field(json_schema_extra={"format": "date-time"})]
 """ISO 8601 in UTC; see `iso_time`."""
 UsedLimit: TypeAlias = Omittable[int]
-"""The request's `limit` after clamping. Clients do not require it, since older nodes omit it."""
+"""The request's `limit` after clamping."""
 JsonObject: TypeAlias = dict[str, Any]
 """An object whose keys the user chooses, such as metadata."""
 

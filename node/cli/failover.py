@@ -21,23 +21,12 @@ from weakref import WeakKeyDictionary
 
 import httpx
 
-from mnemesh.client.repeatable import (
-    BY_PATH,
-    LATE_WRITE,
-    MAX_RESTARTS,
-    NOT_ACTIVE,
-    TIME_HEADER,
-    TRANSIENT,
-    is_repeatable,
-)
+from mnemesh.client.attempts import HEAD_START_S, READY_S, Attempts
+from mnemesh.client.repeatable import BY_PATH, LATE_WRITE, TIME_HEADER, TRANSIENT, is_repeatable
 
 FAILOVER_S: Final = 30.0
 """Seconds for which a request waits for an address that serves it."""
-READY_S: Final = 3.0
-HEAD_START_S: Final = 0.25
-"""Seconds for which an address is asked alone before the next one is asked as well."""
 WATCH_S: Final = 1.0
-PAUSE_S: Final = 0.25
 GATEWAY: Final = (502, 503, 504)
 REPEATABLE: Final = "mnemesh.repeatable"
 """The extension of a request that overrides whether it may be sent again."""
@@ -58,53 +47,59 @@ class FailoverTransport(httpx.BaseTransport):
         self.current = self._urls[0]
         """The address that was ready last."""
         self._trusted_until = 0.0
-        self._node_time = "0"
+        self._node_time = 0
         self._sockets: WeakKeyDictionary[socket.socket, str] = WeakKeyDictionary()
         self._lock = threading.Lock()
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         path = str(request.url).removeprefix(self._urls[0])
-        deadline = None
+        attempts = Attempts(time.monotonic(), FAILOVER_S, is_repeatable=_may_repeat(request, path))
         effect = ""
-        sent = restarts = 0
         while True:
             started = time.monotonic()
             fault = "" if started < self._trusted_until else self._choose()
-            if not fault:
+            if fault:
+                attempts.note_outage(started)
+            else:
                 url = self.current
-                if not sent:
-                    request.headers[TIME_HEADER] = self._node_time
-                sent += 1
                 try:
-                    response = self._watched(url, path, request)
-                    self._node_time = response.headers.get(TIME_HEADER, self._node_time)
-                    if sent == 1 and restarts < MAX_RESTARTS and _is_late(response):
-                        sent = 0
-                        restarts += 1
-                        continue
-                    if not _is_transient(response):
-                        self._trusted_until = time.monotonic() + WATCH_S
-                        return response
-                    is_standby = _json_object(response.content).get("code") == NOT_ACTIVE
-                    if not (is_standby or _may_repeat(request, path)):
-                        self._trusted_until = 0.0
-                        return response
-                    fault = f"{url}: {_reason(response)}"
+                    response = self._attempt(url, path, request, attempts)
                 except (httpx.ConnectError, httpx.ConnectTimeout) as error:
                     fault = f"{url}: {_cause(error)}"
                 except httpx.TransportError as error:
                     fault = f"{url}: {_cause(error)}"
                     effect = "" if request.method == "GET" else "; it may have taken effect"
-                    if not _may_repeat(request, path):
-                        self._trusted_until = 0.0
+                    if not attempts.is_repeatable:
                         raise NoneServed(f"the request failed at {fault}{effect}") from error
-                self._trusted_until, started = 0.0, time.monotonic()
-            deadline = deadline or started + FAILOVER_S
-            if time.monotonic() + PAUSE_S > deadline:
+                else:
+                    if not attempts.may_follow(_outage_code(response)):
+                        return response
+                    fault = f"{url}: {_reason(response)}"
+            if (pause_s := attempts.next_pause_s(time.monotonic())) is None:
                 raise NoneServed(
                     f"no node served the request within {FAILOVER_S:g} s ({fault}){effect}"
                 )
-            time.sleep(PAUSE_S)
+            time.sleep(pause_s)
+
+    def _attempt(
+        self, url: str, path: str, request: httpx.Request, attempts: Attempts
+    ) -> httpx.Response:
+        """The response of an address, which is trusted for a moment unless it has an outage."""
+        while True:
+            request.headers[TIME_HEADER] = str(attempts.time_to_send(self._node_time))
+            try:
+                response = self._watched(url, path, request)
+            except httpx.TransportError:
+                self._trusted_until = 0.0
+                raise
+            self._note_time(response)
+            if not (_is_late(response) and attempts.begin_anew()):
+                break
+        self._trusted_until = 0.0 if _outage_code(response) else time.monotonic() + WATCH_S
+        return response
+
+    def _note_time(self, response: httpx.Response) -> None:
+        self._node_time = int(response.headers.get(TIME_HEADER, self._node_time))
 
     def _choose(self) -> str:
         """Make the first ready address the current one; else returns what is wrong with each."""
@@ -135,7 +130,7 @@ class FailoverTransport(httpx.BaseTransport):
         except httpx.TransportError as error:
             return _cause(error)
         if response.is_success:
-            self._node_time = response.headers.get(TIME_HEADER, self._node_time)
+            self._note_time(response)
         return "" if response.is_success else _reason(response)
 
     def _watched(self, url: str, path: str, request: httpx.Request) -> httpx.Response:
@@ -213,11 +208,12 @@ def _is_late(response: httpx.Response) -> bool:
     return response.status_code == 409 and _json_object(response.read()).get("code") == LATE_WRITE
 
 
-def _is_transient(response: httpx.Response) -> bool:
-    """Whether the node, or a load balancer in front of it, cannot serve for the moment."""
+def _outage_code(response: httpx.Response) -> str:
+    """The code if the node, or a load balancer before it, cannot serve for now; else empty."""
     if response.status_code not in GATEWAY:
-        return False
-    return _json_object(response.content).get("code") in (None, *TRANSIENT)
+        return ""
+    code = _json_object(response.content).get("code", "unavailable")
+    return code if code in TRANSIENT else ""
 
 
 def _reason(response: httpx.Response) -> str:

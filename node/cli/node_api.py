@@ -23,9 +23,9 @@ import click
 import httpx
 
 from mnemesh.assistants.http import loopback_url
-from mnemesh.generated.blocking_operations import BlockingApi
+from mnemesh.generated.operations import BlockingApi
 from mnemesh.generated.routes import ROUTES
-from mnemesh.versions import is_older, restart_notice
+from mnemesh.versions import restart_notice, upgrade_notice
 from node.cli.command_group import (
     ERASURE_UNREACHABLE,
     ERROR,
@@ -252,7 +252,7 @@ class Node:
         raise kind(error_text(response) + self._version_hint(response))
 
     def _version_hint(self, response: httpx.Response) -> str:
-        """Advice to upgrade, if an older node may have refused the request as unknown."""
+        """What to upgrade, if a node of another version has refused the request as unknown."""
         is_unknown = response.status_code in (404, 405) or "unknown field" in response.text
         if not is_unknown or self.restart_notice is not None:
             return ""
@@ -262,13 +262,8 @@ class Node:
             return ""
         if not isinstance(health, dict) or "uptimeSeconds" not in health:
             return ""
-        running = str(health.get("version", "unknown"))
-        if not is_older(running, VERSION):
-            return ""
-        return (
-            f" (the node runs an older version of mnemesh, {running}, than this command, "
-            f"{VERSION}: upgrade and restart the node)"
-        )
+        notice = upgrade_notice(health.get("version"))
+        return "" if notice is None else f" ({notice})"
 
 
 class _LocalCredential(httpx.Auth):

@@ -13,17 +13,16 @@ from typing import Any, Final, NamedTuple
 import msgspec
 import trio
 
+from mnemesh.client.exceptions import ProtocolError
 from mnemesh.client.wire import messages
-from mnemesh.client.wire.codec import HEADER, encode, read_reply
+from mnemesh.client.wire.codec import HEADER, encode, read_reply, read_request
 from node.access.authority import Credential
-from node.agentport import views
-from node.agentport.envelopes import unwrap
-from node.agentport.message_table import MESSAGES
+from node.agentport.failures import failed
 from node.agentport.session import AgentSession, Work
 from node.readers import link
 from node.readers.follower import Follower
 from node.readers.link import Connection, NoActiveNode
-from node.readers.routing import Options, Place, place_of, read_options
+from node.readers.routing import Place, place_of, read_options
 from storage.errors import MnemeshError, Unavailable
 from storage.postgres.database_errors import CommitUnknown
 
@@ -31,7 +30,6 @@ _UNFINISHED: Final = frozenset(
     each.__struct_config__.tag
     for each in (
         messages.Watching,
-        messages.WatchingAfterGap,
         messages.Delivery,
         messages.Removal,
         messages.Rewound,
@@ -52,7 +50,7 @@ _heads: Final = msgspec.msgpack.Decoder(_Head)
 
 
 class _Frame(NamedTuple):
-    """A request as it arrived, decoded and without its envelope, and where it is answered."""
+    """A request as it arrived, decoded, and where it is answered."""
 
     body: bytes
     request: Any
@@ -78,7 +76,7 @@ class ReaderSession(AgentSession):
         return credential
 
     async def _dispatch(self, nursery: trio.Nursery, frames: Sequence[bytes]) -> Work | None:
-        placed = [_Frame(body, *self._place(unwrap(body).request)) for body in frames]
+        placed = [self._placed(body) for body in frames]
         has_reads = any(frame.place is Place.READER for frame in placed)
         is_current = has_reads and await self._follower.is_current()
         own: list[bytes] = []
@@ -124,19 +122,15 @@ class ReaderSession(AgentSession):
         except link.CONNECTION_ERRORS:
             await upstream.close()  # `_relay` then fails the requests
 
-    def _place(self, request: messages.Request) -> tuple[messages.Request, Place]:
-        """The request, and where it is answered."""
+    def _placed(self, body: bytes) -> _Frame:
+        request = read_request(body)
+        if isinstance(request, messages.Hello):
+            raise ProtocolError("only the first message may be a hello")
         if isinstance(request, messages.Invoke):
-            return request, place_of(self._services, request.operation, read_options(request.input))
-        row = MESSAGES.get(type(request))
-        if row is None or isinstance(request, messages.Ping):
-            return request, Place.READER
-        options = Options(
-            getattr(request, "reach", None),
-            getattr(request, "fast", False),
-            getattr(request, "refresh_ttl", True),
-        )
-        return request, place_of(self._services, row.operation.name, options)
+            place = place_of(self._services, request.operation, read_options(request.input))
+            return _Frame(body, request, place)
+        is_watch = isinstance(request, messages.Watch)
+        return _Frame(body, request, Place.ACTIVE if is_watch else Place.READER)
 
     async def _without_active(
         self, nursery: trio.Nursery, passed: Sequence[_Frame], error: MnemeshError
@@ -149,14 +143,14 @@ class ReaderSession(AgentSession):
                 if work is not None:
                     nursery.start_soon(work)
             else:
-                await self._send(encode(views.failed(request.id, error)))
+                await self._send(encode(failed(request.id, error)))
 
     async def _connect(self, nursery: trio.Nursery) -> Connection:
         """Open the session at the active node. Raises MnemeshError."""
         if self._follower.has_lease:
             await self._own_agent()  # raises as it would there
         connection = await self._follower.active.connect(is_agent_port=True)
-        hello = messages.Hello(self._version, self._agent_name(), self._token)
+        hello = messages.Hello(messages.VERSION, self._agent_name(), self._token)
         reply = None
         try:
             with trio.move_on_after(link.CONNECT_S), suppress(*link.CONNECTION_ERRORS):
@@ -197,7 +191,7 @@ class ReaderSession(AgentSession):
             await connection.close()
         for request_id, may_write in lost.items():
             error = CommitUnknown() if may_write else Unavailable("the active node has gone")
-            await self._send(encode(views.failed(request_id, error)))
+            await self._send(encode(failed(request_id, error)))
 
     async def _next_reply(self, connection: Connection) -> bytes | None:
         while not self._follower.active.is_replaced(connection):

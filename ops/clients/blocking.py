@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Never, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 {imports}
 
@@ -32,11 +32,7 @@ T = TypeVar("T")
 
 
 class BlockingCalls(ABC):
-    """The methods of `BlockingClient` that run a method of `Client` and wait for its result.
-
-    The released signatures end in `**`, so these do too. Its type `Never` makes a type checker
-    reject an unknown keyword; at run time it raises TypeError.
-    """
+    """The methods of `BlockingClient` that run a method of `Client` and wait for its result."""
 
     @abstractmethod
     def _call(self, work: Callable[[Client], Awaitable[T]]) -> T: ...
@@ -78,9 +74,6 @@ def _method(method: ast.AsyncFunctionDef, source: str) -> str:
     passed += [f"*{parameters.vararg.arg}"] if parameters.vararg else []
     passed += [f"{each.arg}={each.arg}" for each in parameters.kwonlyargs]
     signature = ast.unparse(parameters)
-    if parameters.kwonlyargs and not parameters.vararg:
-        signature += ", **unknown: Never"
-        passed.append("**unknown")
     body = [str(ast.get_source_segment(source, method.body[0]))]
     body.append(f"return self._call(lambda client: client.{method.name}({', '.join(passed)}))")
     head = f"    def {method.name}({signature}) -> {ast.unparse(method.returns)}:\n"

@@ -36,7 +36,9 @@ def members(kind: type[Any]) -> list[Member]:
     found: dict[str, Member] = {}
     for base in reversed(kind.__mro__):
         if base.__module__.startswith("mnemesh."):
-            found |= {member.name: member for member in own_members(base)}
+            for member in own_members(base):
+                if member.meaning or member.name not in found:  # a mixin only repeats a field
+                    found[member.name] = member
     return sorted(found.values())
 
 

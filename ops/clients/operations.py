@@ -19,40 +19,49 @@ WIDER: Final = {
     ("put_items", "items"): "Sequence[types.ItemInput | ItemDraft]",
 }
 """Arguments that also take a result of another operation, or a value of the direct methods."""
-ONCE_REQUIRED: Final = {("restrict", "memories"), ("lift_restriction", "memories")}
-"""Optional arguments that stay positional, because an earlier release required them."""
+POSITIONAL: Final = {("restrict", "memories"), ("lift_restriction", "memories")}
+"""Optional arguments that may also be given by position."""
 ALSO_TAKES: Final = {"filters": "RecallFilters", "ttl_seconds": "timedelta"}
 """A further type for these arguments of any operation."""
 
 ABOUT: Final = """Every operation of the HTTP API as a method, named after its `operationId`.
 
     An argument that is None is left out, so the node's default applies. `agent_id` defaults to the
-    client's agent. A request may have up to 2 MiB. If the connection breaks, reads and
+    client's agent. A request may have up to 4 MiB. If the connection breaks, reads and
     idempotent writes are repeated; any other call raises NodeUnavailable, because it may already
     have taken effect.
     """
 
 HEAD: Final = '''\
-"""The operations of a node for {users}: `client.api`."""
+"""The operations of a node: `client.api`."""
 # mypy: disable-error-code="no-any-return"
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import date, datetime, timedelta
 from typing import Any, Literal
 
 import mnemesh.types
 from mnemesh import types
-from mnemesh.client.wire.values import ItemDraft, MemoryDraft, RecallFilters
+from mnemesh.client.api_method import Awaited, Blocking, api_method
+from mnemesh.client.values import ItemDraft, MemoryDraft, RecallFilters
 
 
-class {name}:
+class Operations:
     """{about}"""
 
-    def __init__(self, invoke: Callable[..., {returned}]) -> None:
+    def __init__(self, invoke: Callable[..., Any]) -> None:
         self._invoke = invoke
 
+{methods}
+
+class Api(Operations, Awaited):
+    """The operations for asyncio and trio: each method returns a coroutine."""
+
+
+class BlockingApi(Operations, Blocking):
+    """The operations for synchronous programs."""
 '''
 
 
@@ -68,7 +77,7 @@ class Parameter:
 
 @dataclass(frozen=True)
 class Method:
-    """The parts of a method's source that both clients share."""
+    """The parts of a method's source."""
 
     name: str
     signature: str
@@ -87,20 +96,14 @@ def methods(document: dict[str, Any], types: Types) -> list[Method]:
     return sorted(found, key=lambda method: method.name)
 
 
-def api_source(every: list[Method], *, is_async: bool) -> str:
-    """The module of `Api` or of `BlockingApi`."""
-    head = HEAD.format(
-        users="asyncio and trio" if is_async else "synchronous programs",
-        name="Api" if is_async else "BlockingApi",
-        about=ABOUT,
-        returned="Awaitable[Any]" if is_async else "Any",
-    )
-    define, wait = ("async def", "await ") if is_async else ("def", "")
-    return head + "\n".join(
-        f"    {define} {each.name}{each.signature}:\n{each.docstring}"
-        f"        return {wait}{each.call}\n"
+def api_source(every: list[Method]) -> str:
+    """The module of `Api` and `BlockingApi`."""
+    sources = [
+        f"    @api_method\n    def {each.name}{each.signature}:\n{each.docstring}"
+        f"        return {each.call}\n"
         for each in every
-    )
+    ]
+    return HEAD.format(about=ABOUT, methods="\n".join(sources))
 
 
 def routes_source(document: dict[str, Any]) -> str:
@@ -119,7 +122,7 @@ def routes_source(document: dict[str, Any]) -> str:
 def _method(verb: str, path: str, operation: dict[str, Any], types: Types) -> Method:
     name = operation["operationId"]
     parameters = list(parameters_of(operation))
-    required = [one for one in parameters if one.is_required or (name, one.key) in ONCE_REQUIRED]
+    required = [one for one in parameters if one.is_required or (name, one.key) in POSITIONAL]
     # Only arguments whose order cannot change are positional.
     positional = [each for each in parameters if each.is_in_path]
     positional = positional or (required if len(required) == 1 else [])

@@ -37,11 +37,6 @@ from mnemesh.client.records import Record
 
 PROMPTS: Final = frozenset({"PromptContext", "UserProfile"})
 """Results that programs put into a prompt, so that `str` gives their `text`."""
-EARLIER_NAMES: Final = {
-    "node__admin__operations__model__ModelState": "EmbeddingModelState",
-    "node__memory__operations__pipeline__ModelState": "LanguageModelState",
-}
-"""Released names of types, which stay as aliases."""
 
 
 class Types:
@@ -55,8 +50,7 @@ class Types:
     def source(self) -> str:
         """The module with all classes that were referred to so far."""
         classes = "\n\n".join(self._classes[name] for name in sorted(self._classes))
-        aliases = "".join(f"{old} = {new}\n" for old, new in EARLIER_NAMES.items())
-        return f"{HEAD}{classes}\n\n# The names of earlier releases.\n{aliases}"
+        return f"{HEAD}{classes}"
 
     def annotation(self, schema: Schema, *, is_input: bool, prefix: str = "") -> str:
         """The type of an argument or of a result; `prefix` goes before the names of classes."""
@@ -72,7 +66,6 @@ class Types:
                 return inner(self._named[name])
             self._define(name, is_input)
             return prefix + name
-        # A result may gain values in a later release, which an older client must still read.
         if is_input and (values := [schema["const"]] if "const" in schema else schema.get("enum")):
             return f"Literal[{', '.join(map(repr, values))}]"
         kind = schema.get("type")

@@ -245,13 +245,7 @@ def _further_client_members() -> Iterator[tuple[str, str, str]]:
 
 def _type_entry(kind: type[Any]) -> str:
     """The heading, docstring and members of a type."""
-    # A hit shares most of its fields with a memory, where they are explained.
-    shared = members(mnemesh.MemoryRecord) if kind is mnemesh.Hit else []
-    meanings = {each.name: each.meaning for each in shared}
-    rows = [
-        (f"`{each.name}`", f"`{each.type}`", each.meaning or meanings.get(each.name, ""))
-        for each in members(kind)
-    ]
+    rows = [(f"`{each.name}`", f"`{each.type}`", each.meaning) for each in members(kind)]
     table = _table(("attribute", "type", "meaning"), rows)
     return f"### {kind.__name__}\n\n{inspect.getdoc(kind)}\n\n{table}"
 

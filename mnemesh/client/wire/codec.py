@@ -6,14 +6,12 @@ bytes cannot use much memory. Client and node share it. No IO.
 
 from __future__ import annotations
 
-import re
 from typing import Final, TypeVar
 
 import msgspec
 
 from mnemesh.client.exceptions import ProtocolError
 from mnemesh.client.wire.messages import MAX_FRAME, Reply, Request
-from mnemesh.client.wire.values import Default
 
 HEADER: Final = 4  # bytes of the length before a frame
 
@@ -30,12 +28,6 @@ class Malformed(ProtocolError):
     """The frame is not a valid message."""
 
     code = "malformed"
-
-
-class ClientOutdated(ProtocolError):
-    """This client uses an older protocol and must be upgraded: install the node's version."""
-
-    code = "client_outdated"
 
 
 class FrameBuffer:
@@ -86,23 +78,7 @@ class FrameBuffer:
         return frames, start
 
 
-_ID: Final = rb"(?:[\x01-\x7f]|\xcc.|\xcd..|\xce....)"  # a msgpack integer of up to 32 bits
-_FIRST_RELEASE: Final = re.compile(
-    rb"\x93\x02" + _ID + rb"\x9f"  # Remember with a draft of 15 fields
-    rb"|\x93\x03" + _ID + rb"(?:[\x91-\x9f]|\xdc..)\x9f"  # RememberBatch of such drafts
-    rb"|\x99\x04",  # Recall with 8 fields
-    re.DOTALL,
-)
-"""The start of requests of release 6989423b, whose client cannot decode today's replies. Its hello
-is the same as today's, so only the lengths of these arrays identify it."""
-
-
-def _unset(value: object) -> None:
-    if not isinstance(value, Default):
-        raise TypeError(f"a value of type {type(value).__name__} cannot be sent")
-
-
-_encoder = msgspec.msgpack.Encoder(enc_hook=_unset)
+_encoder = msgspec.msgpack.Encoder()
 _requests: msgspec.msgpack.Decoder[Request] = msgspec.msgpack.Decoder(Request)
 _replies: msgspec.msgpack.Decoder[Reply] = msgspec.msgpack.Decoder(Reply)
 
@@ -115,26 +91,9 @@ def encode(message: Request | Reply) -> bytes:
     return len(body).to_bytes(HEADER, "big") + body
 
 
-def is_encodable(value: object) -> bool:
-    """Whether a field of a message can be encoded at all."""
-    try:
-        _encoder.encode(value)
-    except (TypeError, OverflowError):
-        return False
-    return True
-
-
 def read_request(body: bytes) -> Request:
-    """Decode a message of an agent. Raises only Malformed and ClientOutdated."""
-    request = _read(_requests, body)
-    if _FIRST_RELEASE.match(body):
-        raise ClientOutdated()
-    return request
-
-
-def check_request(body: bytes) -> None:
-    """Validate a request before it is sent. Raises msgspec.ValidationError with the field."""
-    _requests.decode(body)
+    """Decode a message of an agent. Raises only Malformed."""
+    return _read(_requests, body)
 
 
 def read_reply(body: bytes) -> Reply:

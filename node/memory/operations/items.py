@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Annotated, Any, Final, TypeAlias
 
 from msgspec import UNSET
@@ -42,9 +43,10 @@ from storage.items.values import (
     namespace_labels,
     value_text,
 )
-from storage.model import Visibility, id_text, iso_time
+from storage.model import EPOCH, Visibility, id_text, iso_time
 from storage.rows.memory.items import FoundItem
 
+MICROSECOND: Final = timedelta(microseconds=1)
 MAX_FOUND: Final = 1_000
 """Maximum items or namespaces per response."""
 
@@ -184,12 +186,14 @@ class Item(Result):
 
     namespace: list[str]
     key: str
-    value: JsonObject
-    id: str
+    value: JsonObject  # the object that was put
+    id: str  # of the underlying memory
     created_at: Time
     updated_at: Time
-    expires_at: Time | None
-    score: float | None
+    created_us: int  # `created_at` in microseconds since 1970
+    updated_us: int  # `updated_at` in microseconds since 1970
+    expires_at: Time | None  # null if it never expires
+    score: float | None  # its cosine to the query of a search
 
 
 class ItemList(Result):
@@ -257,6 +261,8 @@ def _item_list(call: Call, given: Input, found: list[FoundItem]) -> ItemList:
                 id=id_text(each.memory.id),
                 created_at=iso_time(each.memory.created_at),
                 updated_at=iso_time(each.memory.updated_at),
+                created_us=(each.memory.created_at - EPOCH) // MICROSECOND,
+                updated_us=(each.memory.updated_at - EPOCH) // MICROSECOND,
                 expires_at=iso_time(each.memory.expires_at),
                 score=each.score,
             )

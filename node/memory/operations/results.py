@@ -5,8 +5,8 @@ Ids of memories and projects are UUID text, of nodes hex; agents and projects ar
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
-from typing import Any
+from datetime import timedelta
+from typing import Any, TypeVar
 
 from msgspec import UNSET, structs
 
@@ -18,71 +18,76 @@ from node.memory.writing.writer import RememberResult
 from node.search.hits import RecallHit
 from node.services import Services
 from storage.metadata import metadata_object
-from storage.model import NO_DETAILS, Memory, MemoryId, Resident, id_text, iso_time, version_text
+from storage.model import NO_DETAILS, Memory, MemoryId, id_text, iso_time, iso_time_ms, version_text
 from storage.rows.memory.history import Event
 
 
 class OfUser(Result, kw_only=True):
     """A result that can belong to an end user."""
 
-    user_id: Omittable[str] = UNSET
+    user_id: Omittable[str] = UNSET  # the end user that it belongs to
 
 
 class Authored(OfUser, kw_only=True):
     """A result that an agent of another node may have written."""
 
-    node: Omittable[str] = UNSET  # the name of that node
+    node: Omittable[str] = UNSET  # the name of the other node whose agent wrote it
 
 
 class MemoryFields(Authored):
     """What stored memories and hits have in common, except for their tags."""
 
-    id: str
-    kind: str  # an ordinary memory, a summary or an agent's description
-    agent_id: str
-    agent: str | None
-    project: str | None
-    scope: str | None
-    content: str
-    type: str
-    who: str | None
-    importance: float
-    pinned: bool
-    visibility: str
-    source_type: str | None
-    source_id: str | None
-    metadata: JsonObject
-    sequence: str | None
-    position: int | None
-    expires_at: Time | None
-    created_at: Time
-    updated_at: Time
-    version: str
+    id: str  # a UUID
+    kind: str  # `cell`: a memory as stored; `l1`, `l2` and `beacon`: summaries of similar ones
+    agent_id: str  # the agent that stored it: its name on this node, else its UUID
+    agent: str | None  # the agent's display name, also for another node's agent
+    project: str | None  # the project that it is shared in
+    scope: str | None  # a label within which duplicates are detected
+    content: str  # its text
+    type: str  # a label such as `fact`
+    who: str | None  # the person or agent that said it
+    importance: float  # 0 to 1
+    pinned: bool  # a flag for filters
+    visibility: str  # `global`, `private` or `archived`
+    source_type: str | None  # the kind of its source, such as `file`
+    source_id: str | None  # its id at that source
+    metadata: JsonObject  # the caller's own fields
+    sequence: str | None  # the conversation or file that it is a part of
+    position: int | None  # its index in that sequence, from 0
+    expires_at: Time | None  # null if it never expires
+    created_at: Time  # when it became true
+    updated_at: Time  # when it was last changed
+    version: str  # of the last change, equal on every node; sorts by time
 
 
 class RowFields(MemoryFields):
     """The fields of a stored memory that hits do not have."""
 
-    idempotency_key: str | None
+    idempotency_key: str | None  # the key that it was stored with
     seen_count: int  # how often it was stored
-    access_count: int
-    superseded_by: str | None
-    updated_by: str | None
-    origin_node: str
+    access_count: int  # how often it was recalled
+    superseded_by: str | None  # the id of the memory that replaces it
+    updated_by: str | None  # who changed it last
+    origin_node: str  # the id of the node that it was written on
 
 
 class MemoryInfo(RowFields):
     """A stored memory, without its vector."""
 
-    superseded_at: Time | None
-    tags: list[str]
-    unconfirmed: Omittable[bool] = UNSET  # see `HitInfo.unconfirmed`
+    superseded_at: Time | None  # when another memory replaced it
+    tags: list[str]  # labels for filters
+    foreign: bool  # it was written on another node
+    # a copy that its author may have deleted; set until this node has caught up with its peers
+    unconfirmed: Omittable[bool] = UNSET
+
+
+Info = TypeVar("Info", bound=MemoryInfo)
 
 
 class Neighbour(MemoryInfo, kw_only=True):
     """A memory next to a hit. `side` is `before` or `after`; positions count one agent's turns."""
 
-    side: Omittable[str] = UNSET
+    side: str
 
 
 class ChangedMemory(MemoryInfo, kw_only=True):
@@ -91,14 +96,12 @@ class ChangedMemory(MemoryInfo, kw_only=True):
     recovered_from: str
 
 
-class NewMemory(RowFields):
-    """A memory that was just stored; `tags` are comma-separated.
+class NewMemory(MemoryInfo, kw_only=True):
+    """A memory that was just stored.
 
     It is `scrubbed` if the node has removed credentials or private text from it.
     """
 
-    superseded_at: Time | None
-    tags: str
     embedded: bool = True
     deduped: bool = False
     status: Omittable[int] = UNSET  # in a batch
@@ -106,39 +109,19 @@ class NewMemory(RowFields):
     scrubbed: Omittable[bool] = UNSET
 
 
-class DuplicateMemory(Result):
+class DuplicateMemory(NewMemory, kw_only=True):
     """A memory that existed already; `merged` names the fields that the call changed in it."""
 
-    id: str
-    type: str
-    tags: str
-    pinned: bool
-    importance: float
-    content: str
-    version: str
-    embedded: bool = True
-    deduped: bool = True
-    merged: Omittable[list[str]] = UNSET
-    status: Omittable[int] = UNSET  # in a batch
-    operations: Omittable[list[FactOutcome]] = UNSET
-    scrubbed: Omittable[bool] = UNSET
+    merged: list[str]
 
 
 class FactOutcome(Result):
     """The change of the knowledge graph for one fact that was sent with a memory."""
 
-    id: str
-    operation: str
-    status: str
+    id: str  # of its proposal
+    operation: str  # such as `add_claim_value`
+    status: str  # `pending`, `applied`, or the decision on an equal proposal for the same text
     result: Omittable[JsonObject] = UNSET
-
-
-class HitRecord(MemoryFields):
-    """A hit without its scores; a `foreign` memory was written on another node."""
-
-    tags: list[str]
-    foreign: bool
-    entities: list[str]  # always empty; kept for programs of the first release
 
 
 class Signal(Result):
@@ -156,25 +139,27 @@ class OutdatedFact(Result):
     since: str  # a year, a month or a day
 
 
-class HitInfo(HitRecord):
+class HitInfo(MemoryFields):
     """A memory that a recall found, with its score."""
 
-    score: float
-    source: str  # the search that found it
-    tier: str  # where it was read: RAM, PostgreSQL or a peer
-    cosine: float
-    words: float  # full-text score
+    tags: list[str]  # labels for filters
+    foreign: bool  # it was written on another node
+    score: float  # 0 to 1, the weighted sum of its signals
+    source: str  # what found it: `vector`, `text`, `hybrid` for both, or `graph`
+    tier: str  # where it was read: `hot` in RAM, `cold` in PostgreSQL, or `mesh` at a peer
+    cosine: float  # similarity of the vectors
+    words: float  # score of the full-text search, 0 to 1
     relevance: float = 0.0  # 0 to 1; unlike `score`, it compares between queries
     rewordings: Omittable[list[str]] = UNSET  # ids of hits that say the same and were left out
     claim: Omittable[str] = UNSET  # the entity, aspect, group and key of a claim
-    superseded_at: Omittable[Time | None] = UNSET
+    superseded_at: Omittable[Time | None] = UNSET  # when another memory replaced it
     around: Omittable[list[Neighbour]] = UNSET  # its neighbours in its sequence
     home: Omittable[str] = UNSET  # the node of its agent
     via: Omittable[list[str]] = UNSET  # the peers that returned it
     verified: Omittable[bool] = UNSET  # its agent's signature was checked
     # a copy that its author may have deleted; set until this node has caught up with its peers
     unconfirmed: Omittable[bool] = UNSET
-    explain: Omittable[dict[str, Signal]] = UNSET
+    explain: Omittable[dict[str, Signal]] = UNSET  # the parts of its score, by signal
     # ids of current memories that replace the same one as this hit, but say something else
     conflicts_with: Omittable[list[str]] = UNSET
     outdated: Omittable[list[OutdatedFact]] = UNSET  # what it says that no longer holds
@@ -189,19 +174,18 @@ class HistoryEvent(Result):
 
     id: int
     memory_id: str
-    event: str
+    event: str  # `created`, `updated`, `deleted`, `recovered`, or `none` for a duplicate
     old_content: str | None
     new_content: str | None
-    changed_by: str
+    changed_by: str  # agent, token or worker
     reason: str | None
     metadata: JsonObject
     created_at: Time
 
 
-def iso_time_ms(milliseconds: int) -> str:
-    """`iso_time` for milliseconds since 1970."""
-    seconds = datetime.fromtimestamp(milliseconds // 1000, UTC).isoformat()[:19]
-    return f"{seconds}.{milliseconds % 1000:03}Z"
+def _rounded(value: float) -> float:
+    """To six decimals; `round(value, 6)` goes through text, and takes four times as long."""
+    return round(value * 1e6) / 1e6
 
 
 def _optional_time(milliseconds: int | None) -> str | None:
@@ -209,14 +193,23 @@ def _optional_time(milliseconds: int | None) -> str | None:
 
 
 def memory_info(services: Services, memory: Memory) -> MemoryInfo:
+    return _described(MemoryInfo, services, memory)
+
+
+def _described(kind: type[Info], services: Services, memory: Memory, **own: Any) -> Info:
+    """A memory as a result of this `kind`, whose further fields are `own`."""
+    agents = services.agents
     is_copy = memory.origin_node != services.local.node_id
-    return MemoryInfo(
+    created_at = iso_time(memory.created_at)
+    is_unchanged = memory.updated_at == memory.created_at
+    return kind(
         unconfirmed=(is_copy and services.search.is_catching_up(memory.project_id)) or UNSET,
+        foreign=is_copy,
         id=id_text(memory.id),
-        kind=memory.kind.value,
-        agent_id=services.agents.label(memory.agent_id),
-        agent=services.agents.display_name(memory.agent_id),
-        node=services.agents.node_name(memory.agent_id) or UNSET,
+        kind=memory.kind,
+        agent_id=agents.label(memory.agent_id),
+        agent=agents.display_name(memory.agent_id),
+        node=agents.node_name(memory.agent_id) or UNSET,
         project=project_label(services, memory.project_id),
         user_id=memory.user_id or UNSET,
         scope=memory.scope_label,
@@ -224,9 +217,9 @@ def memory_info(services: Services, memory: Memory) -> MemoryInfo:
         type=memory.type,
         tags=list(memory.tags),
         who=memory.who,
-        importance=round(memory.importance, 6),
+        importance=_rounded(memory.importance),
         pinned=memory.pinned,
-        visibility=memory.visibility.value,
+        visibility=memory.visibility,
         source_type=memory.source_type,
         source_id=memory.source_id,
         metadata=metadata_object(memory.metadata),
@@ -238,26 +231,26 @@ def memory_info(services: Services, memory: Memory) -> MemoryInfo:
         superseded_by=id_text(memory.superseded_by) if memory.superseded_by else None,
         superseded_at=iso_time(memory.superseded_at),
         expires_at=iso_time(memory.expires_at),
-        created_at=iso_time(memory.created_at),
-        updated_at=iso_time(memory.updated_at),
+        created_at=created_at,
+        updated_at=created_at if is_unchanged else iso_time(memory.updated_at),
         updated_by=memory.updated_by,
         origin_node=memory.origin_node.hex(),
         version=version_text(memory.hlc),
+        **own,
     )
 
 
 def stored_fields(info: MemoryInfo) -> dict[str, Any]:
     """The fields that describe the row itself, and not the state of this node."""
     fields = structs.asdict(info)
-    del fields["unconfirmed"], fields["node"]
+    del fields["unconfirmed"], fields["node"], fields["foreign"]
     return fields
 
 
 def changed_memory(call: Call, former_id: MemoryId, memory: Memory) -> Reply[ChangedMemory]:
     """As `tagged_memory`, after a change."""
-    info = memory_info(call.services, memory)
-    changed = ChangedMemory(**structs.asdict(info), recovered_from=id_text(former_id))
-    return Reply(changed, headers={"ETag": f'"{info.version}"'})
+    changed = _described(ChangedMemory, call.services, memory, recovered_from=id_text(former_id))
+    return Reply(changed, headers={"ETag": f'"{changed.version}"'})
 
 
 def tagged_memory(call: Call, given: Input, memory: Memory) -> Reply[MemoryInfo]:
@@ -267,89 +260,78 @@ def tagged_memory(call: Call, given: Input, memory: Memory) -> Reply[MemoryInfo]
 
 
 def stored_memory(services: Services, result: RememberResult) -> NewMemory | DuplicateMemory:
-    memory = result.memory
-    tags = ",".join(memory.tags)
     scrubbed = result.scrubbed or UNSET
     if not result.deduped:
-        fields = stored_fields(memory_info(services, memory)) | {"tags": tags}
-        return NewMemory(**fields, scrubbed=scrubbed)
-    return DuplicateMemory(
-        id=id_text(memory.id),
-        type=memory.type,
-        tags=tags,
-        pinned=memory.pinned,
-        importance=round(memory.importance, 6),
-        content=memory.content,
-        version=version_text(memory.hlc),
-        merged=list(result.merged) or UNSET,
-        scrubbed=scrubbed,
+        return _described(NewMemory, services, result.memory, scrubbed=scrubbed)
+    merged = list(result.merged)
+    return _described(
+        DuplicateMemory, services, result.memory, scrubbed=scrubbed, deduped=True, merged=merged
     )
 
 
-def hit_record(services: Services, memory: Resident) -> HitRecord:
+def hit_info(services: Services, hit: RecallHit) -> HitInfo:
+    agents = services.agents
+    memory = hit.memory
     details = memory.details or NO_DETAILS
-    return HitRecord(
+    created_at = iso_time_ms(memory.created_ms)
+    is_unchanged = memory.updated_ms == memory.created_ms
+    info = HitInfo(
         id=id_text(memory.id),
         content=memory.content,
-        kind=memory.kind.value,
-        agent_id=services.agents.label(memory.agent_id),
-        agent=services.agents.display_name(memory.agent_id),
-        node=services.agents.node_name(memory.agent_id) or UNSET,
+        kind=memory.kind,
+        agent_id=agents.label(memory.agent_id),
+        agent=agents.display_name(memory.agent_id),
+        node=agents.node_name(memory.agent_id) or UNSET,
         project=project_label(services, memory.project_id),
         user_id=details.user_id or UNSET,
         scope=details.scope_label,
         type=memory.type,
         tags=list(memory.tags),
         who=details.who,
-        importance=round(memory.importance, 6),
+        importance=_rounded(memory.importance),
         pinned=details.pinned,
-        visibility=memory.visibility.value,
+        visibility=memory.visibility,
         source_type=details.source_type,
         source_id=details.source_id,
         metadata=metadata_object(details.metadata),
         sequence=details.sequence,
         position=details.position,
         foreign=memory.foreign,
-        entities=[],
         expires_at=_optional_time(details.expires_ms),
-        created_at=iso_time_ms(memory.created_ms),
-        updated_at=iso_time_ms(memory.updated_ms),
+        created_at=created_at,
+        updated_at=created_at if is_unchanged else iso_time_ms(memory.updated_ms),
         version=version_text(memory.version),
-    )
-
-
-def hit_info(services: Services, hit: RecallHit) -> HitInfo:
-    details = hit.memory.details
-    origin = hit.origin
-    info = HitInfo(
-        **structs.asdict(hit_record(services, hit.memory)),
-        score=round(hit.score, 6),
-        source=hit.source.value,
+        score=_rounded(hit.score),
+        source=hit.source,
         tier=hit.tier,
-        cosine=round(hit.cosine, 6),
-        words=round(hit.words, 6),
-        relevance=round(hit.relevance, 6),
-        rewordings=[*map(id_text, hit.rewordings)] or UNSET,
-        conflicts_with=[*map(id_text, hit.conflicts_with)] or UNSET,
-        outdated=[OutdatedFact(*each) for each in hit.outdated] or UNSET,
-        claim=hit.claim or UNSET,
-        unconfirmed=(hit.tier != "mesh" and services.search.is_unconfirmed(hit.memory)) or UNSET,
-        around=_neighbours(services, hit) if hit.around else UNSET,
+        cosine=_rounded(hit.cosine),
+        words=_rounded(hit.words),
+        relevance=_rounded(hit.relevance),
     )
-    if details is not None and details.superseded:
+    if hit.rewordings:
+        info.rewordings = [*map(id_text, hit.rewordings)]
+    if hit.conflicts_with:
+        info.conflicts_with = [*map(id_text, hit.conflicts_with)]
+    if hit.outdated:
+        info.outdated = [OutdatedFact(*each) for each in hit.outdated]
+    if hit.claim:
+        info.claim = hit.claim
+    if hit.around:
+        info.around = _neighbours(services, hit)
+    if memory.foreign and hit.tier != "mesh" and services.search.is_unconfirmed(memory):
+        info.unconfirmed = True
+    if details.superseded:
         info.superseded_at = _optional_time(details.superseded_ms)
-    if origin is not None:
-        info.home, info.verified = origin.home.hex(), origin.verified
+    if (origin := hit.origin) is not None:
+        info.home = origin.home.hex()
+        info.verified = origin.verified
         info.via = [each.hex() for each in origin.via]
     return info
 
 
 def _neighbours(services: Services, hit: RecallHit) -> list[Neighbour]:
     return [
-        Neighbour(
-            **structs.asdict(memory_info(services, row)),
-            side="before" if at < hit.around_before else "after",
-        )
+        _described(Neighbour, services, row, side="before" if at < hit.around_before else "after")
         for at, row in enumerate(hit.around)
     ]
 

@@ -250,7 +250,6 @@ class ExportLine(RowFields):
     tags: list[str]
     format: int
     epochs: list[int | None]  # of the agent and the project
-    # Left out unless set, since earlier releases refuse unknown fields.
     superseded_at: Omittable[Time] = UNSET
     dated: Omittable[bool] = UNSET
     source_digest: Omittable[str] = UNSET

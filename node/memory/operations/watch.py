@@ -14,7 +14,7 @@ from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, encode
 from node.api.route import EVENTS, NDJSON, Reply, Route
 from node.memory.delivery.feed import PAGE, Feed, Numbered, RemovedMemory, follow
-from node.memory.delivery.subscriptions import Wish
+from node.memory.delivery.subscriptions import WatchTerms
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.search.operations.recall import HitFilters, resolve_filters
 from node.services import Services
@@ -113,16 +113,16 @@ def _deliveries(
 async def watch(call: Call, given: WatchInput) -> Feed:
     """Subscribe to what other agents share: by an agent's interests, or by subjects and filters."""
     agent = call.agent(given.agent_id)
-    wish = _wish(call, agent, given)
+    terms = _terms(call, agent, given)
     is_resumed = _wants_events(call) and "last-event-id" in call.headers
     after = _last_event(call) if is_resumed else given.after
     call.authority.check_watches(call.credential)
-    feed = await follow(call.services.writing, lambda: call.current(agent.id), after, wish)
+    feed = await follow(call.services.writing, lambda: call.current(agent.id), after, terms)
     call.authority.count_watch(call.credential, feed)
     return feed
 
 
-def _wish(call: Call, agent: AgentProfile, given: WatchInput) -> Wish | None:
+def _terms(call: Call, agent: AgentProfile, given: WatchInput) -> WatchTerms | None:
     """What the subscriber asks for; None for the agent's own feed."""
     if given.everything and given.about:
         raise InvalidInput("about and everything cannot be combined")
@@ -132,8 +132,8 @@ def _wish(call: Call, agent: AgentProfile, given: WatchInput) -> Wish | None:
     filters = resolve_filters(call, agent, given)
     has_filters = filters != NO_FILTERS
     if not (given.about or given.everything or has_filters):
-        return Wish(removals=True, by_interests=True) if given.removals else None
-    return Wish(given.about, filters if has_filters else NO_FILTERS, given.removals)
+        return WatchTerms(removals=True, by_interests=True) if given.removals else None
+    return WatchTerms(given.about, filters if has_filters else NO_FILTERS, given.removals)
 
 
 def _wants_events(call: Call) -> bool:

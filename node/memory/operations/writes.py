@@ -256,13 +256,17 @@ BatchItem: TypeAlias = Annotated[T, WrapValidator(_item_or_error)] | SkipJsonSch
 
 @dataclass(slots=True, kw_only=True)
 class BatchInput(Input):
-    """Memories to store; `user_id` is that of all, and the other fields are their defaults."""
+    """Memories to store; `user_id` is that of all, and the other fields are their defaults.
+
+    With `brief`, the result has only the id of each memory, and what became of it.
+    """
 
     memories: Annotated[list[BatchItem[MemoryInput]], described(minItems=1, maxItems=MAX_BATCH)]
     agent_id: Name | None = None
     user_id: User = None
     general: General = False  # it has no user on purpose; needed once the agent serves users
     project: Name | None = None
+    brief: bool = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -339,10 +343,28 @@ class StoredMessages(Result):
     scrubbed: int
 
 
+class BatchFault(Result):
+    """Why a memory of a batch was not stored."""
+
+    error: str
+    code: str
+    retryable: bool
+
+
+class BriefOutcome(Result):
+    """What became of a memory of a `brief` batch; it has either an `id` or a `fault`."""
+
+    id: Omittable[str] = UNSET
+    deduped: Omittable[bool] = UNSET
+    merged: Omittable[list[str]] = UNSET
+    scrubbed: Omittable[bool] = UNSET
+    fault: Omittable[BatchFault] = UNSET
+
+
 class StoredBatch(Result):
     """The result of each memory of a batch, and their counts."""
 
-    results: list[NewMemory | DuplicateMemory | ErrorBody]
+    results: list[NewMemory | DuplicateMemory | ErrorBody | BriefOutcome]
     stored: int
     deduped: int
     failed: int
@@ -507,18 +529,34 @@ async def remember_group(
 
 
 def _stored_batch(call: Call, given: BatchInput, outcomes: list[Outcome]) -> StoredBatch:
-    batch = StoredBatch([], stored=0, deduped=0, failed=0)
-    for each in outcomes:
-        if isinstance(each, RememberResult):
-            result = stored_memory(call.services, each)
-            result.status = 200
-            batch.results.append(result)
-            batch.deduped += each.deduped
-            batch.stored += not each.deduped
-        else:
-            batch.results.append(failed_item(each))
-            batch.failed += 1
-    return batch
+    stored = [each for each in outcomes if isinstance(each, RememberResult)]
+    deduped = sum(each.deduped for each in stored)
+    describe = _brief_outcome if given.brief else partial(_full_outcome, call)
+    return StoredBatch(
+        results=[*map(describe, outcomes)],
+        stored=len(stored) - deduped,
+        deduped=deduped,
+        failed=len(outcomes) - len(stored),
+    )
+
+
+def _full_outcome(call: Call, outcome: Outcome) -> NewMemory | DuplicateMemory | ErrorBody:
+    if not isinstance(outcome, RememberResult):
+        return failed_item(outcome)
+    result = stored_memory(call.services, outcome)
+    result.status = 200
+    return result
+
+
+def _brief_outcome(outcome: Outcome) -> BriefOutcome:
+    if not isinstance(outcome, RememberResult):
+        return BriefOutcome(fault=BatchFault(str(outcome), outcome.code, outcome.retryable))
+    return BriefOutcome(
+        id=id_text(outcome.memory.id),
+        deduped=outcome.deduped,
+        merged=list(outcome.merged) or UNSET,
+        scrubbed=outcome.scrubbed or UNSET,
+    )
 
 
 @operation(

@@ -57,35 +57,61 @@ KINDS: Final = frozenset(MemoryKind) - {MemoryKind.AGENT}  # AGENT: an agent's d
 """The kinds of hits: a memory as an agent stored it, or a summary of similar memories."""
 
 Around = Annotated[int, clamped(0, 0, 3)]
+Kinds = Annotated[Names, described(items={"type": "string", "enum": sorted(KINDS)})]
+LiveVisibility = Annotated[VisibilityField, described(enum=["global", "private"])]
+
+
+def _means(sentence: str) -> Any:
+    """The help of a filter, in every interface."""
+    return Field(description=sentence)
 
 
 @dataclass(slots=True, kw_only=True)
 class OwnFilters(Input):
-    """Filters for memories of the agent; lists may be comma-separated. See `storage/filters.py`."""
+    """Filters for memories of the agent; lists may be comma-separated."""
 
-    project: Names = ()
-    type: Names = ()  # such as "fact"
-    tags: Names = ()
-    who: Names = ()  # speakers
-    since: Timestamp = None
-    until: Timestamp = None
-    importance_min: Fraction = None
-    pinned: Flag | None = None
-    visibility: Annotated[VisibilityField, described(enum=["global", "private"])] | None = None
-    scope: Name | None = None  # a free-text label of memories
-    source_type: Name | None = None
-    source_id: Name | None = None
-    sequence: Name | None = None  # a conversation or file
-    metadata: MetadataFilter | None = None
+    project: Annotated[Names, _means("Shared in one of these projects.")] = ()
+    type: Annotated[Names, _means("Of one of these types, such as fact.")] = ()
+    tags: Annotated[Names, _means("With all of these tags.")] = ()
+    who: Annotated[Names, _means("Said by one of these people or agents.")] = ()
+    since: Annotated[Timestamp, _means("Created at or after this time.")] = None
+    until: Annotated[Timestamp, _means("Created before this time.")] = None
+    importance_min: Annotated[Fraction, _means("With at least this importance.")] = None
+    pinned: Annotated[Flag | None, _means("Only pinned, or only unpinned, memories.")] = None
+    visibility: Annotated[
+        LiveVisibility | None,
+        _means("Only memories that other agents can read, or only private ones."),
+    ] = None
+    scope: Annotated[Name | None, _means("With this scope label.")] = None
+    source_type: Annotated[
+        Name | None, _means("From this type of source, such as file or turn.")
+    ] = None
+    source_id: Annotated[Name | None, _means("From this source, such as a file.")] = None
+    sequence: Annotated[
+        Name | None, _means("Part of this conversation or file; `list` shows it in order.")
+    ] = None
+    metadata: Annotated[
+        MetadataFilter | None,
+        _means(
+            "With this metadata: values, or comparisons with $eq, $ne, $gt, $gte, $lt or $lte, "
+            'as in {"year": {"$gte": 2024}}.'
+        ),
+    ] = None
 
 
 @dataclass(slots=True, kw_only=True)
 class HitFilters(OwnFilters):
     """Filters for the hits of a recall."""
 
-    agent: Names = ()
-    kind: Annotated[Names, described(items={"type": "string", "enum": sorted(KINDS)})] = ()
-    as_of: AsOf = None  # what was true then, even if it was superseded later
+    agent: Annotated[Names, _means("Written by one of these agents.")] = ()
+    kind: Annotated[
+        Kinds,
+        _means(
+            "Only cells (memories as stored), or only summaries of clusters: l1, l2 and beacons. "
+            "`list` shows no summaries."
+        ),
+    ] = ()
+    as_of: Annotated[AsOf, _means("True at this time, even if it was superseded later.")] = None
 
 
 @dataclass(slots=True, kw_only=True)

@@ -61,7 +61,7 @@ class QueriedNode(CamelResult):
 
 
 class MeshSummary(CamelResult):
-    """The peers that a recall queried; `explain` adds `nodes` and `bestUnasked`."""
+    """The peers that a recall queried; `explain` adds `bestUnasked`."""
 
     members: int
     unreachable: int  # members that could not be asked
@@ -70,15 +70,15 @@ class MeshSummary(CamelResult):
     late: list[LateNode]
     partial: bool
     reason: str | None
-    nodes: Omittable[list[QueriedNode]] = UNSET
+    nodes: list[QueriedNode]
     best_unasked: Omittable[float | None] = UNSET
 
 
 class EntityRule(Result):
     """A constraint that the knowledge graph has for an entity in the query."""
 
-    entity: str
-    content: str | None
+    entity: str  # the entity's name
+    content: str
     importance: float
 
 
@@ -107,7 +107,8 @@ def recalled(
         entities = list(dict.fromkeys(one.entity for one in answer.walk if one.entity))
         result.meta.traversal = Traversal(entities, len(answer.walk), len(answer.constraints))
     result.constraints = [
-        EntityRule(one.entity, one.content, round(one.importance, 6)) for one in answer.constraints
+        EntityRule(one.entity, one.content or "", round(one.importance, 6))
+        for one in answer.constraints
     ]
     return result
 
@@ -126,6 +127,11 @@ def _signals(services: Services, hit: RecallHit) -> dict[str, Signal]:
 def mesh_summary(answer: RecallResult, mesh: MeshAnswer, *, explain: bool) -> MeshSummary:
     asked = mesh.finish.asked if mesh.finish else ()
     late = [LateNode(each.member.hex(), each.status) for each in asked if each.status != ANSWERED]
+    hits = Counter(member for hit in answer.hits if hit.origin for member in hit.origin.via)
+    nodes = [
+        QueriedNode(one.member.hex(), round(one.bound, 6), one.status, one.ms, hits[one.member])
+        for one in asked
+    ]
     summary = MeshSummary(
         members=mesh.members,
         unreachable=mesh.unreachable,
@@ -134,13 +140,9 @@ def mesh_summary(answer: RecallResult, mesh: MeshAnswer, *, explain: bool) -> Me
         late=late,
         partial=mesh.partial,
         reason=mesh.reason,
+        nodes=nodes,
     )
     if explain:
-        hits = Counter(member for hit in answer.hits if hit.origin for member in hit.origin.via)
-        summary.nodes = [
-            QueriedNode(one.member.hex(), round(one.bound, 6), one.status, one.ms, hits[one.member])
-            for one in asked
-        ]
         summary.best_unasked = round(mesh.finish.best_unasked, 6) if mesh.finish else None
     return summary
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import uuid
 from collections.abc import Iterable
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import ClassVar
 
 
@@ -14,20 +14,15 @@ def id_text(raw_id: bytes) -> str:
     return str(uuid.UUID(bytes=raw_id))
 
 
-def texts_of(raw_ids: Iterable[bytes]) -> tuple[str, ...]:
-    """Several ids as UUID text."""
-    return tuple(map(id_text, raw_ids))
-
-
-def utc_time(since_1970_ms: int) -> datetime:
-    """A time of the protocol as a datetime."""
-    return datetime.fromtimestamp(since_1970_ms / 1000, UTC)
-
-
 class RawIds(tuple[bytes, ...]):
     """Ids of 16 bytes each. `in` also finds an id that is given as text or as a UUID."""
 
     __slots__ = ()
+
+    @classmethod
+    def of(cls, texts: Iterable[str]) -> RawIds:
+        """The ids that are given as UUID text."""
+        return cls(uuid.UUID(each).bytes for each in texts)
 
     def __contains__(self, wanted: object) -> bool:
         if isinstance(wanted, str | uuid.UUID):
@@ -37,7 +32,7 @@ class RawIds(tuple[bytes, ...]):
 
 
 class ReadableRepr:
-    """A result that prints its main attributes instead of the fields of the protocol."""
+    """A result that prints its main attributes instead of all its fields."""
 
     __slots__ = ()
     _SHOWN: ClassVar[tuple[str, ...]]

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import click
 
+from mnemesh.generated.filters import FILTERS
 from node.cli.calls import value_of
 from node.cli.command_group import NumberRange, combined
 from node.cli.command_help import FilterOption
@@ -60,93 +61,58 @@ metadata_option: Final = click.option(
     help="Metadata as KEY=VALUE or a JSON object; repeatable.",
 )
 
-_as_of: Final = partial(
-    click.option,
-    "--as-of",
-    callback=utc_time,
-    metavar="TIME",
-    help="Show what was true at TIME: 7d (ago), 2026-08-01 or 2026-08-01T12:00:00Z.",
-)
-AS_OF: Final[str | None] = value_of("as_of", _as_of())
-
-_filter: Final = partial(click.option, cls=FilterOption)
-filter_options: Final = combined(
-    _filter("--project", multiple=True, metavar="NAME", help="Shared in this project; repeatable."),
-    _filter(
-        "--type", multiple=True, metavar="TYPE", help="Of this type, such as fact; repeatable."
-    ),
-    _filter(
-        "--tag",
-        "--tags",
-        "tags",
-        multiple=True,
-        metavar="TAG",
-        help="With all of these tags; repeatable.",
-    ),
-    _filter("--who", multiple=True, metavar="WHO", help="Said by this person or agent."),
-    _filter(
-        "--since",
+_TIME_FORMS: Final = "TIME is 7d, 12h or 30m (ago), 2026-08-01 or 2026-08-01T12:00:00Z."
+AS_OF: Final[str | None] = value_of(
+    "as_of",
+    click.option(
+        "--as-of",
         callback=utc_time,
         metavar="TIME",
-        help="Created at or after TIME: 7d, 12h or 30m (ago), 2026-08-01 or 2026-08-01T12:00:00Z.",
-    ),
-    _filter("--until", callback=utc_time, metavar="TIME", help="Created before TIME."),
-    _filter(
-        "--importance-min",
-        type=NumberRange(0, 1),
-        metavar="0..1",
-        help="With at least this importance.",
-    ),
-    _filter("--pinned/--not-pinned", default=None, help="Only pinned, or only unpinned, memories."),
-    _filter(
-        "--visibility",
-        type=click.Choice(["global", "private"]),
-        help="Only memories that other agents can read, or only private ones.",
-    ),
-    # A scope label is free text by which users group their memories.
-    _filter("--scope", metavar="LABEL", help="With this scope label."),
-    _filter(
-        "--source-type", metavar="TYPE", help="From this type of source, such as file or turn."
-    ),
-    _filter("--source-id", metavar="ID", help="From this source, such as a file."),
-    _filter(
-        "--sequence",
-        metavar="NAME",
-        help="Part of this conversation or file; `list` shows it in order.",
-    ),
-    _filter(
-        "--metadata",
-        multiple=True,
-        callback=read_metadata,
-        metavar="KEY=VALUE",
-        help="With this metadata, optionally as JSON with $eq, $ne, $gt, $gte, $lt or $lte: "
-        '\'{"year": {"$gte": 2024}}\'; repeatable.',
+        help=f"Show what was true at this time. {_TIME_FORMS}",
     ),
 )
-"""The fields of `OwnFilters`, for commands that work on an agent's own memories."""
 
+
+def _option(name: str) -> Any:
+    """The option for a filter of a recall."""
+    declared = FILTERS[name]
+    flag = name.replace("_", "-")
+    flags = ("--tag", "--tags", "tags") if name == "tags" else (f"--{flag}",)
+    option = partial(click.option, cls=FilterOption, help=declared.meaning)
+    values: dict[str, Any] = {"metavar": "NAME"}
+    if declared.choices:
+        values = {"type": click.Choice(declared.choices)}
+    repeatable: dict[str, Any] = {"multiple": True, "help": f"{declared.meaning} Repeatable."}
+    match declared.form:
+        case "text":
+            return option(*flags, **values)
+        case "texts":
+            return option(*flags, **values, **repeatable)
+        case "time":
+            meaning = f"{declared.meaning} {_TIME_FORMS}"
+            return option(*flags, callback=utc_time, metavar="TIME", help=meaning)
+        case "number":
+            return option(*flags, type=NumberRange(*declared.bounds), metavar="NUMBER")
+        case "flag":
+            return option(f"--{flag}/--not-{flag}", default=None)
+        case "object":
+            return option(*flags, callback=read_metadata, metavar="KEY=VALUE", **repeatable)
+
+
+_OWN: Final = [name for name, each in FILTERS.items() if each.is_own]
+_OF_HITS: Final = [name for name in FILTERS if name not in (*_OWN, "agent")]
+filter_options: Final = combined(*map(_option, _OWN))
+"""For commands that work on an agent's own memories."""
 watch_filter_options: Final = combined(
     filter_options,
-    _filter("--by", metavar="AGENT", help="Only what this agent wrote."),
+    click.option("--by", cls=FilterOption, metavar="AGENT", help="Only what this agent wrote."),
 )
 """The filters that make sense for new memories.
 
 `--by` is the filter `agent`, since the option `--agent` names the agent that a command acts for.
 """
-
-hit_filter_options: Final = combined(
-    watch_filter_options,
-    # l1 summarises similar memories, l2 similar l1 clusters; a beacon is an l2 that lasted a day.
-    _filter(
-        "--kind",
-        multiple=True,
-        type=click.Choice(["cell", "l1", "l2", "beacon"]),
-        help="Only cells (memories as stored), or only summaries of clusters: l1, l2 and beacons. "
-        "`list` shows no summaries.",
-    ),
-    _as_of(cls=FilterOption),
-)
-"""The fields of `HitFilters`, for commands that search or list all that an agent can read."""
+hit_filter_options: Final = combined(watch_filter_options, *map(_option, _OF_HITS))
+"""For commands that search or list all that an agent can read."""
 
 
 def given_filters(options: Mapping[str, Any]) -> dict[str, Any]:

@@ -112,7 +112,7 @@ def members(answer: Answer) -> None:
     50). Misbehaviour lowers it, and below -100 the member is disconnected for 10 minutes.
 
     `in step` says whether this node has all that it wants of the member's memories. It is empty
-    until the two have compared them, which needs version 0.7 on both.
+    until the two have compared them.
 
     \b
     Example:

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
+from mnemesh.generated import filters
 from storage.text.entity_names import LINK_TYPES
 
 HEADERS: Final = {"Accept": "application/json", "MCP-Protocol-Version": "2025-11-25"}
@@ -133,24 +134,30 @@ MEMORY_FIELDS: Final = {
     "private": {"type": "boolean", "description": "Do not share it"},
     "metadata": _object("Extra key-value data"),
 }
-FILTERS: Final = {
+_FILTER_FORMS: Final = {
+    "text": _text(),
+    "texts": _text(),  # separated by commas
+    "time": _text(_TIME),
+    "number": {"type": "number"},
+    "flag": {"type": "boolean", "description": "Omit for both"},
+    "object": {"type": "object"},
+}
+_EXPLAINED_FILTERS: Final = {
     "tags": _TAGS | {"description": "Must have all"},
-    "type": _text(),
-    "who": _text(),
     "agent": _text("Stored by"),
-    "project": _text(),
-    "scope": _text(),
-    "source_type": _text(),
-    "source_id": _text(),
     "sequence": _text("Session or file"),
     "kind": _text("cell, l1, l2 or beacon"),
     "visibility": _text("global or private"),
-    "pinned": {"type": "boolean", "description": "Omit for both"},
     "importance_min": _IMPORTANCE,
     "since": _text(f"Created at or after; {_TIME}"),
     "until": _text("Created before"),
     "as_of": _AS_OF,
     "metadata": _object('{"status": "open", "year": {"$gte": 2024}}; $eq $ne $gt $gte $lt $lte'),
+}
+"""The filters whose name and form do not tell a model enough. Every prompt pays for these words."""
+FILTERS: Final = {
+    name: _EXPLAINED_FILTERS.get(name, _FILTER_FORMS[declared.form])
+    for name, declared in filters.FILTERS.items()
 }
 """The fields of `HitFilters`, as arguments of the tools that search and list memories."""
 

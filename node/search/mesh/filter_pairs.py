@@ -1,54 +1,48 @@
-"""Encodes the filters of a recall that is sent to other nodes as name and value pairs."""
+"""Encodes the filters of a recall that is sent to other nodes as name and value pairs.
+
+A pair has the name of a field of `Filters` and its value as JSON. A set has a pair for each value.
+"""
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from datetime import datetime, timedelta
-from typing import Final, TypeAlias
+from dataclasses import fields, replace
+from typing import Any, Final, TypeAlias
 
-from storage.content import normal_label
+import msgspec
+
+from storage.content import check_text
 from storage.errors import InvalidInput
 from storage.filters import Filters
 from storage.metadata import conditions_object, parse_conditions
-from storage.model import EPOCH, MemoryKind, parse_id
 from storage.users import GENERAL, UserView, check_user_id
 
 Pair: TypeAlias = tuple[str, str]
 
-TEXTS: Final = ("scope_label", "source_type", "source_id", "sequence")
-"""`scope_label` is a user's free-text label; `sequence` names a memory's conversation or file."""
-MICROSECOND: Final = timedelta(microseconds=1)
+_NOT_SENT: Final = ("projects", "visibility", "as_of", "repository", "unassigned")
+"""A member answers with the current, shared memories of one project."""
+_SENT: Final = {each.name: each.default for each in fields(Filters) if each.name not in _NOT_SENT}
+"""The value by which each filter matches everything."""
 
 
 def write_filters(filters: Filters) -> tuple[Pair, ...]:
     """The filters as pairs, so that the queried member applies them too.
 
-    All hits are of one project and visible to its members, so those two conditions are left out.
-    Superseded memories are not shared, so `as_of` becomes `until`, which every release knows.
+    Superseded memories are not shared, so `as_of` becomes `until`.
     """
     return tuple(_pairs(filters.ending_at_as_of()))
 
 
 def _pairs(filters: Filters) -> Iterator[Pair]:
-    yield from (("agent", each.hex()) for each in sorted(filters.agents))
-    # `kind`: an original memory, a summary etc.; `type`: a label such as fact; `who`: the speaker.
-    yield from (("kind", each.value) for each in sorted(filters.kinds))
-    for name, texts in (("type", filters.types), ("tag", filters.tags), ("who", filters.who)):
-        yield from ((name, text) for text in sorted(texts))
-    for name in ("since", "until"):
-        moment: datetime | None = getattr(filters, name)
-        if moment is not None:
-            yield name, str((moment - EPOCH) // MICROSECOND)
-    if filters.importance_min is not None:
-        yield "importance_min", repr(filters.importance_min)
-    if filters.pinned is not None:
-        yield "pinned", str(int(filters.pinned))
-    for name in TEXTS:
-        if (text := getattr(filters, name)) is not None:
-            yield name, text
-    if filters.metadata is not None:
-        yield "metadata", conditions_object(filters.metadata)
+    for name, default in _SENT.items():
+        value = getattr(filters, name)
+        if value == default:
+            continue
+        if name == "metadata":
+            yield name, conditions_object(value)
+            continue
+        values = sorted(value) if isinstance(value, frozenset) else [value]
+        yield from ((name, msgspec.json.encode(each).decode()) for each in values)
 
 
 def write_user(users: UserView) -> Pair | None:
@@ -72,52 +66,33 @@ def read_user(pairs: Iterable[Pair]) -> tuple[UserView, list[Pair]]:
 
 def read_filters(pairs: Iterable[Pair]) -> Filters:
     """Decode the filters of a peer's query. Raises InvalidInput, also for an unknown name."""
-    given: defaultdict[str, list[str]] = defaultdict(list)
-    for name, text in pairs:
-        given[name].append(text)
-    several = {name: given.pop(name, []) for name in ("agent", "kind", "type", "tag", "who")}
-    if any(len(texts) > 1 for texts in given.values()):
-        raise InvalidInput("a filter is given twice")
-    one = {name: texts[0] for name, texts in given.items()}
+    given: dict[str, Any] = {}
     try:
-        filters = Filters(
-            agents=frozenset(parse_id(text, "agent") for text in several["agent"]),
-            kinds=frozenset(map(MemoryKind, several["kind"])),
-            types=frozenset(normal_label(text, "type") for text in several["type"]),
-            tags=frozenset(normal_label(text, "tag") for text in several["tag"]),
-            who=frozenset(normal_label(text, "who") for text in several["who"]),
-            since=_time(one.pop("since", None)),
-            until=_time(one.pop("until", None)),
-            importance_min=_number(one.pop("importance_min", None)),
-            pinned=_flag(one.pop("pinned", None)),
-            metadata=parse_conditions(one.pop("metadata", "{}")) or None,
-            scope_label=_label(one, "scope_label"),
-            source_type=_label(one, "source_type"),
-            source_id=_label(one, "source_id"),
-            sequence=_label(one, "sequence"),
-        )
-    except (ValueError, OverflowError) as error:
+        for name, text in pairs:
+            if name not in _SENT:
+                raise InvalidInput("a filter is unknown")
+            value = parse_conditions(text) if name == "metadata" else _value(name, text)
+            if isinstance(_SENT[name], frozenset):
+                given.setdefault(name, []).append(value)
+            elif given.setdefault(name, value) != value:
+                raise InvalidInput("a filter is given twice")
+        filters = msgspec.convert(given, Filters)
+    except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidInput("a filter has no valid value") from error
-    if one:
-        raise InvalidInput(f"unknown filters: {len(one)}")
-    return filters
+    _check(filters)
+    return replace(filters, metadata=filters.metadata or None)
 
 
-def _label(given: dict[str, str], name: str) -> str | None:
-    return normal_label(given.pop(name), name) if name in given else None
+def _value(name: str, text: str) -> Any:
+    value = msgspec.json.decode(text)
+    return check_text(value, name) if isinstance(value, str) else value
 
 
-def _time(text: str | None) -> datetime | None:
-    return None if text is None else EPOCH + int(text) * MICROSECOND
-
-
-def _number(text: str | None) -> float | None:
-    if text is None:
-        return None
-    if not 0 <= (number := float(text)) <= 1:
+def _check(filters: Filters) -> None:
+    """Refuse what has the right type, but is no value of its filter."""
+    if any(len(each) != 16 for each in filters.agents):
+        raise InvalidInput("an agent's id has 16 bytes")
+    if any(each is not None and each.tzinfo is None for each in (filters.since, filters.until)):
+        raise InvalidInput("a time needs its zone")
+    if not 0 <= (filters.importance_min or 0) <= 1:
         raise InvalidInput("importance_min is invalid")
-    return number
-
-
-def _flag(text: str | None) -> bool | None:
-    return None if text is None else bool(int(text))

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
+from functools import lru_cache
 from hashlib import sha256
 from itertools import groupby
 from typing import Final, Literal, NamedTuple, Protocol, TypeAlias, overload
@@ -31,6 +32,7 @@ Hlc: TypeAlias = int
 """Stamp of the hybrid logical clock: milliseconds since 1970 << 16 | counter."""
 
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MILLISECOND: Final = timedelta(milliseconds=1)
 MAX_AHEAD: Final = timedelta(hours=24)
 """How far the `created_at` of a memory may be ahead of this node's clock."""
 LAST_POSITION: Final = (1 << 31) - 1
@@ -462,13 +464,25 @@ def iso_time(moment: datetime | None) -> str | None:
     """ISO 8601 in UTC with milliseconds and `Z`."""
     if moment is None:
         return None
-    text = moment.astimezone(UTC).isoformat(timespec="milliseconds")
-    return f"{text.removesuffix('+00:00')}Z"
+    return iso_time_ms(to_ms(moment))
+
+
+def iso_time_ms(milliseconds: int) -> str:
+    """`iso_time` for milliseconds since 1970."""
+    minutes, within_minute = divmod(milliseconds, 60_000)
+    digits = str(100_000 + within_minute)  # the 1 keeps the leading zeros
+    return f"{_minute_text(minutes)}:{digits[1:3]}.{digits[3:]}Z"
+
+
+@lru_cache(maxsize=4_096)
+def _minute_text(minutes: int) -> str:
+    moment = EPOCH + timedelta(minutes=minutes)
+    return moment.isoformat(timespec="minutes").removesuffix("+00:00")
 
 
 def to_ms(moment: datetime) -> int:
     """Milliseconds since 1970, rounded down."""
-    return (moment - EPOCH) // timedelta(milliseconds=1)
+    return (moment - EPOCH) // _MILLISECOND
 
 
 def version_text(stamp: Hlc) -> str:

@@ -8,10 +8,12 @@ Integer arithmetic; time is passed in as monotonic milliseconds; no IO.
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from enum import StrEnum
+
+from cachetools import LRUCache
 
 from gossip.cores.energy import UNIT
 from gossip.settings import LimitSettings
@@ -229,7 +231,7 @@ class AgentLimits:
 
     def __init__(self, settings: LimitSettings) -> None:
         self._settings = settings
-        self._buckets: OrderedDict[AgentId, tuple[TokenBucket, TokenBucket]] = OrderedDict()
+        self._buckets: LRUCache[AgentId, tuple[TokenBucket, TokenBucket]] = LRUCache(MAX_AGENTS)
 
     def set_rates(self, settings: LimitSettings) -> None:
         """Change the rates; the agents' tokens are kept."""
@@ -257,9 +259,6 @@ class AgentLimits:
             diffs, energy = _agent_rates(self._settings)
             held = TokenBucket(*diffs, mono_ms), TokenBucket(*energy, mono_ms)
             self._buckets[agent] = held
-            if len(self._buckets) > MAX_AGENTS:
-                self._buckets.popitem(last=False)
-        self._buckets.move_to_end(agent)
         return held
 
 

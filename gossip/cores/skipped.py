@@ -8,8 +8,10 @@ sequence number stays before it. No IO.
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
+from collections import Counter
 from dataclasses import dataclass, field
+
+from cachetools import FIFOCache
 
 from erasure.selection import ConsentEnded
 from storage.identity.record_verification import Unverifiable
@@ -28,7 +30,7 @@ UNDECIDED = frozenset({Unverifiable.code, BadSignature.code, DRIFT, ConsentEnded
 class SkippedRecords:
     """The skipped records of one peer: the latest 1,024 by digest, each with its reason."""
 
-    _reasons: OrderedDict[bytes, str] = field(default_factory=OrderedDict)
+    _reasons: FIFOCache[bytes, str] = field(default_factory=lambda: FIFOCache(MAX_RECORDS))
     # sequence number after which a pull continues, for projects with an unverified record
     _positions: dict[ProjectId, int] = field(default_factory=dict)
     # projects whose next pull starts at the saved sequence number
@@ -42,9 +44,6 @@ class SkippedRecords:
     def add(self, digest: bytes, reason: str) -> None:
         """Note a record that was skipped."""
         self._reasons[digest] = reason
-        self._reasons.move_to_end(digest)
-        while len(self._reasons) > MAX_RECORDS:
-            self._reasons.popitem(last=False)
 
     def settle(self, digest: bytes) -> None:
         """Remove a skipped record that has now been applied."""

@@ -16,10 +16,10 @@ Each copy costs energy, a budget that bounds the number of copies; `e0` is its i
 from __future__ import annotations
 
 import random
-from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from cachetools import FIFOCache
 from msgspec import structs
 
 from gossip.cores.energy import UNIT, ceiling
@@ -83,8 +83,8 @@ class Walk:
     rng: random.Random
     round_trips: RoundTrips = field(default_factory=RoundTrips)
     _pending: dict[tuple[bytes, NodeId], _Pending] = field(default_factory=dict)
-    _acked: OrderedDict[tuple[bytes, NodeId], tuple[Hop, AckStatus]] = field(
-        default_factory=OrderedDict
+    _acked: FIFOCache[tuple[bytes, NodeId], tuple[Hop, AckStatus]] = field(
+        default_factory=lambda: FIFOCache(REMEMBERED_COPIES)
     )
 
     @property
@@ -311,12 +311,7 @@ class Walk:
         return tuple(known[-limit:]) if limit else ()
 
     def _remember_ack(self, event: RecvCopy, status: AckStatus) -> None:
-        key = (event.diff_id, event.peer)
-        if key in self._acked:
-            return
-        self._acked[key] = (event.hop, status)
-        if len(self._acked) > REMEMBERED_COPIES:
-            self._acked.popitem(last=False)
+        self._acked.setdefault((event.diff_id, event.peer), (event.hop, status))
 
     def _left(self, event: CopyLeft, now: Moment) -> list[OutEvent]:
         pending = self._pending.get((event.diff_id, event.peer))

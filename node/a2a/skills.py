@@ -248,9 +248,9 @@ async def _watch(sender: Sender, given: Mapping[str, Any], context: str) -> Show
     kept = {"context": context, "after": feed.after}
     kept |= {} if parsed.include_general else {"include_general": False}
     kept |= {"missed": feed.missed} if feed.missed else {}
-    not_wished = ("agent_id", "user_id", "include_general", "after")
-    if wish := {name: each for name, each in given.items() if name not in not_wished}:
-        kept["wish"] = wish
+    not_terms = ("agent_id", "user_id", "include_general", "after")
+    if terms := {name: each for name, each in given.items() if name not in not_terms}:
+        kept["wish"] = terms  # stored tasks have this key
     return task_view(await keep_task(call, agent, OPEN, kept))
 
 

@@ -308,7 +308,9 @@ class AgentDirectory:
 
         A node whose name is unknown, such as a revoked one, is given by the start of its id.
         """
-        cards = () if agent_id in self._by_id else self._access.current.cards_of(agent_id)
+        if agent_id in self._by_id:
+            return None
+        cards = self._access.current.cards_of(agent_id)
         card = max(cards, key=lambda each: each.hlc, default=None)
         if card is None or card.home_node == self._node.node_id:
             return None

@@ -34,14 +34,17 @@ async def is_go_ahead(search: SearchContext, query: RecallQuery, found: RecallRe
     size = sum((len(each) + 1) // 2 if has_unspaced(each) else 1 for each in words)
     if not 0 < size <= MAX_GO_AHEAD_WORDS:
         return False
-    least_echoes = min(size, 2)
+    least_echoes = 1 if size == 1 else 2  # a longer phrase is more likely to name a subject
     echoes = []
     for memory in (hit.memory for hit in found.hits):
         details = memory.details or NO_DETAILS
-        if not (is_short(memory.content) and words_of(memory.content) == words):
-            if details.who not in ASSISTANTS and _mentions(memory, words, size):
-                return False
-        elif details.position:
+        is_echo = is_short(memory.content) and words_of(memory.content) == words
+        is_subject = (
+            not is_echo and details.who not in ASSISTANTS and _mentions(memory, words, size)
+        )
+        if is_subject:
+            return False
+        if is_echo and details.position:  # the first turn of a chat cannot agree to anything
             echoes.append(memory)
     if len(echoes) < least_echoes:
         return False
@@ -51,7 +54,9 @@ async def is_go_ahead(search: SearchContext, query: RecallQuery, found: RecallRe
     positions = [(each.details or NO_DETAILS).position or 0 for each in echoes]
     pairs = zip(positions, around, strict=True)
     replies = [row for position, rows in pairs for row in rows if (row.position or 0) > position]
-    return sum(not _mentions(each, words, size) for each in replies) >= least_echoes
+    # A reply to a subject repeats its words, while a reply to a go-ahead just carries on.
+    carried_on = [each for each in replies if not _mentions(each, words, size)]
+    return len(carried_on) >= least_echoes
 
 
 def _mentions(memory: Resident | Memory, words: Sequence[str], size: int) -> bool:

@@ -121,7 +121,7 @@ def _operation(route: ServedRoute, definitions: dict[str, Any]) -> dict[str, Any
         "x-need": _need_text(route.operation.need),  # the required permission
     }
     statuses = [*ALWAYS, *(WITH_TARGET if is_about else ())]
-    if route.has_body and not is_about:  # such as joining a mesh, or rotating the node's key
+    if route.method != "GET" and not is_about:  # such as joining a mesh, or rotating the node's key
         statuses.append(409)
     if route.has_body or "q" in properties:
         statuses.append(502)

@@ -17,7 +17,7 @@ from typing import Final
 
 import trio
 
-from gossip.drivers.deletions.officer_exchange import Desk
+from gossip.drivers.deletions.officer_exchange import RequestHandler
 from node.access.cluster_keys import missing_key
 from node.admin import keyring_start
 from node.agents.projects import use_invitation
@@ -232,16 +232,16 @@ async def open_local_node(
     return node, clock_start
 
 
-def _desk_for_officers(services: Services) -> Desk:
+def _handler_for_officers(services: Services) -> RequestHandler:
     """Imports the operations at the first request, since they would delay every start."""
 
     @cache
-    def desk() -> Desk:
+    def handler() -> RequestHandler:
         from node.privacy.operations.desk import OfficersDesk
 
         return OfficersDesk(services).answer_peer
 
-    return lambda body, peer, within: desk()(body, peer, within)
+    return lambda body, peer, within: handler()(body, peer, within)
 
 
 async def load(services: Services) -> None:
@@ -264,7 +264,7 @@ async def load_state(services: Services) -> None:
 
 async def settle_state(services: Services) -> None:
     """Load the agents of an active node, and finish the changes that its last run left undone."""
-    services.mesh.officers.desk = _desk_for_officers(services)
+    services.mesh.officers.handler = _handler_for_officers(services)
     await services.db.transact(feeds.skip_lost)
     await services.registry.load()
     await services.workers.model_switch.load()

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from cachetools import FIFOCache
+
 from node.sessions.conversation import Message
 from node.sessions.matches import EXCHANGE_TURNS
 from node.sessions.stored_history import EDGE_TURNS, MAX_DROPPED_TURNS
@@ -53,13 +55,11 @@ class Endings:
     """The ends of recent sessions, by a hash that names no user."""
 
     def __init__(self) -> None:
-        self._ends: dict[int, tuple[int, bytes]] = {}
+        self._ends: FIFOCache[int, tuple[int, bytes]] = FIFOCache(MAX_SESSIONS)
 
     def note(self, key: SessionKey, end: int, last: Message | None = None) -> None:
         """Remember the position after a session's last turn, and that turn if there is one."""
         self._ends[hash(key.identity)] = (end, b"" if last is None else last.text[:HINT_BYTES])
-        if len(self._ends) > MAX_SESSIONS:
-            del self._ends[next(iter(self._ends))]
 
     def take_guess(
         self, key: SessionKey, given: Sequence[Message], first: int | None

@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 
 import msgspec
 import trio
+from cachetools import FIFOCache
 
 from node.memory.context import WriteContext
 from node.memory.forget import checked_filters, forget_matching
@@ -83,7 +84,7 @@ class Sessions:
         self._locks: WeakValueDictionary[SessionKey, trio.Lock] = WeakValueDictionary()
         self._contexts: deque[LoggedContext] = deque(maxlen=MAX_WAITING)
         self._recording = trio.Lock()
-        self._cached: dict[int, Session] = {}
+        self._cached: FIFOCache[int, Session] = FIFOCache(MAX_CACHED_SESSIONS)
         """Recent rows by the hash of their key, without anything that names a user."""
         self._endings = Endings()
         self._commits = TurnCommits(context)
@@ -119,10 +120,7 @@ class Sessions:
 
     def _cache(self, session: Session) -> None:
         number = hash(session.identity)
-        self._cached.pop(number, None)  # so that the session becomes the newest entry
         self._cached[number] = msgspec.structs.replace(session, user_id=None, key="", harness=None)
-        if len(self._cached) > MAX_CACHED_SESSIONS:
-            del self._cached[next(iter(self._cached))]
 
     async def start(
         self,

@@ -114,8 +114,7 @@ class GossipMetrics:
     tombstones_refused_total: Annotated[Counter, "Tombstones that a peer refused"]
     # Documents are signed messages about erasures; `topic` is their kind.
     documents_refused_total: Annotated[Counter, "Documents that a peer refused", "topic"]
-    # An old peer does not promise to check memories against tombstones.
-    old_peer_refused_total: Annotated[Counter, "Links to peers that get no content"]
+    old_peer_refused_total: Annotated[Counter, "Handshakes refused to peers of another version"]
     outbox_rows: Annotated[Gauge, "Frames waiting for peers", "topic", "state"]
     outbox_oldest_seconds: Annotated[Gauge, "Age of the oldest waiting frame", "topic"]
     relay_cache_bytes: Annotated[Gauge, "Contents in transit, in bytes"]

@@ -53,11 +53,13 @@ log = logging.getLogger(__name__)
 
 OfficerAsk: TypeAlias = SubjectAsk | SelectionAsk | UserAsk | OfficerRequest
 """A search, a request for consent to erase memories, a check for a user, or any other request."""
-Desk: TypeAlias = Callable[[bytes, NodeId, Collection[ProjectId | None]], Awaitable[bytes]]
+RequestHandler: TypeAlias = Callable[
+    [bytes, NodeId, Collection[ProjectId | None]], Awaitable[bytes]
+]
 """Carries out the body of a peer's `OfficerRequest` within these projects."""
 KEEP_MS: Final = 20_000
 """Interval at which a waiting call renews its claim on the link."""
-NO_LINK: Final = "it cannot be reached; see `mnemesh members`"
+NO_LINK: Final = "it cannot be reached"
 
 
 class NotAnswered(Unavailable):
@@ -77,7 +79,7 @@ class OfficerExchange:
     replica: Replica
     members: Members
     calls: Calls
-    desk: Desk | None = None
+    handler: RequestHandler | None = None
     """The node sets it once its components exist."""
 
     async def ask(self, member: NodeId, question: OfficerAsk) -> bytes:
@@ -135,7 +137,7 @@ class OfficerExchange:
             with self.calls.rates.admit(channel.peer_id, replica.mono_ms()) as admitted:
                 status = OfficerStatus.BUSY
                 if admitted:
-                    status, data = await _answer(replica, self.desk, channel, asked)
+                    status, data = await _answer(replica, self.handler, channel, asked)
         try:
             for start in range(0, max(1, len(data)), MAX_CHUNK):
                 end = start + MAX_CHUNK
@@ -168,7 +170,7 @@ def _has_officers(replica: Replica, channel: PeerChannel) -> bool:
 
 
 async def _answer(
-    replica: Replica, desk: Desk | None, channel: PeerChannel, asked: OfficerAsk
+    replica: Replica, handler: RequestHandler | None, channel: PeerChannel, asked: OfficerAsk
 ) -> tuple[OfficerStatus, bytes]:
     """Run the request; returns the status and the encoded answer. Errors become a status."""
     peer = channel.peer_id
@@ -180,11 +182,11 @@ async def _answer(
         elif isinstance(asked, SubjectAsk):
             data = await replica.hooks.find_subject(asked, _within(channel, asked.project))
             await _record(replica, peer, asked)
-        elif desk is None:
+        elif handler is None:
             return OfficerStatus.BUSY, b""
         else:
             await _record(replica, peer, asked)
-            data = await desk(asked.body, peer, _within(channel, asked.project))
+            data = await handler(asked.body, peer, _within(channel, asked.project))
     except InvalidInput:
         return OfficerStatus.INVALID, b""
     except MnemeshError as error:

@@ -10,13 +10,14 @@ from __future__ import annotations
 
 import math
 import random
-from collections import OrderedDict, defaultdict
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from itertools import groupby, starmap
 
 import trio
+from cachetools import FIFOCache
 
 from erasure.erasure_context import Count
 from gossip.cores.skipped import UNDECIDED, SkippedRecords
@@ -96,14 +97,13 @@ class SentTombstones:
     """
 
     # by record id: the key (`subject`) of the outbox row and, for a withdrawal, its version
-    subjects: OrderedDict[bytes, tuple[bytes, bytes | None]] = field(default_factory=OrderedDict)
+    subjects: FIFOCache[bytes, tuple[bytes, bytes | None]] = field(
+        default_factory=lambda: FIFOCache(MAX_SENT)
+    )
 
     def record(self, record_id: bytes, subject: bytes, version: bytes | None = None) -> None:
         """Track a record that is being sent."""
         self.subjects[record_id] = subject, version
-        self.subjects.move_to_end(record_id)
-        while len(self.subjects) > MAX_SENT:
-            self.subjects.popitem(last=False)
 
 
 class OutboxSender:

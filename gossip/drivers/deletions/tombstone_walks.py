@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import random
-from collections import OrderedDict, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+
+from cachetools import FIFOCache
 
 from gossip.cores import tombstone_walk
 from gossip.cores.tombstone_walk import Sends, Step, Surroundings
@@ -38,7 +40,7 @@ class TombstoneWalks:
         self._surroundings = surroundings
         self._post = post
         self._rng = rng
-        self._walked: OrderedDict[bytes, None] = OrderedDict()
+        self._walked: FIFOCache[bytes, None] = FIFOCache(MAX_WALKED)
 
     def start(
         self, signed: Mapping[MemoryId, bytes], whereabouts: Mapping[MemoryId, Whereabouts]
@@ -84,8 +86,6 @@ class TombstoneWalks:
     def _first_visits(self, wires: Sequence[bytes]) -> list[bytes]:
         new = {key: wire for wire in wires if (key := record_id(wire)) not in self._walked}
         self._walked.update(dict.fromkeys(new))
-        while len(self._walked) > MAX_WALKED:
-            self._walked.popitem(last=False)
         return [*new.values()]
 
     def _send(self, project: ProjectId, wires: Sequence[bytes], sends: Sends) -> None:

@@ -184,7 +184,7 @@ class NodeStatus(Result, rename={"started_at": "startedAt"}):
     model_switch: Omittable[SwitchInfo] = UNSET  # while one runs
 
 
-@operation(OPEN, Route("GET", "/health"), immediate=True)
+@operation(OPEN, Route("GET", "/health"), immediate=True, place="reader")
 async def health(call: Call, given: Nothing) -> Health:
     """Liveness: the uptime in seconds; does not use the database."""
     uptime = call.services.local.wall() - call.services.lifecycle.started_at

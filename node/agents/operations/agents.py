@@ -142,7 +142,7 @@ class AgentInfo(Result):
     policy_group: str | None
     project: str | None
     serves_users: bool
-    project_id: Omittable[str | None] = UNSET
+    project_id: str | None
 
 
 class AgentList(Result):

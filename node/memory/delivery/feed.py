@@ -15,7 +15,7 @@ import msgspec
 import trio
 
 from node.memory.context import WriteContext
-from node.memory.delivery.subscriptions import UnknownSequence, Wish
+from node.memory.delivery.subscriptions import UnknownSequence, WatchTerms
 from node.memory.delivery.watched import WatchedMemories
 from storage.model import AgentProfile, Memory, MemoryId, Scope, ScopeKind
 from storage.rows.mesh import feeds, watched
@@ -56,19 +56,19 @@ async def follow(
     context: WriteContext,
     agent: Callable[[], AgentProfile],
     after: int | None,
-    wish: Wish | None = None,
+    terms: WatchTerms | None = None,
 ) -> Feed:
     """The feed after delivery number `after`, or after the latest one when None.
 
-    Without a `wish`, the agent's interests decide. Raises UnknownSequence for a number above the
+    Without `terms`, the agent's interests decide. Raises UnknownSequence for a number above the
     latest one or from a history that a restore has lost, since the feed would skip deliveries.
     """
-    kind = FeedWithRemovals if wish is not None and wish.removals else Feed
-    feed = kind(context, agent, after or 0, wish)
-    if wish is not None:
+    kind = FeedWithRemovals if terms is not None and terms.removals else Feed
+    feed = kind(context, agent, after or 0, terms)
+    if terms is not None:
         if not after:
-            await context.subscriptions.begin(agent(), wish, with_stored=after == 0)
-        await context.subscriptions.use(feed.id, agent(), wish)
+            await context.subscriptions.begin(agent(), terms, with_stored=after == 0)
+        await context.subscriptions.use(feed.id, agent(), terms)
     await feed.start(after)
     return feed
 
@@ -84,12 +84,12 @@ class Feed:
         context: WriteContext,
         agent: Callable[[], AgentProfile],
         after: int,
-        wish: Wish | None = None,
+        terms: WatchTerms | None = None,
     ) -> None:
         self._context = context
         self._agent = agent
-        self._wish = wish
-        self.id = agent().id if wish is None else context.subscriptions.feed_of(agent(), wish)
+        self._terms = terms
+        self.id = agent().id if terms is None else context.subscriptions.feed_of(agent(), terms)
         self.after = after
         self.missed = 0
         """The deliveries after its start that retention had purged."""
@@ -98,7 +98,7 @@ class Feed:
 
     async def start(self, after: int | None) -> None:
         """Check the position, or find it. Raises as `follow`."""
-        first = 0 if self._wish is None else FIRST_POSITION
+        first = 0 if self._terms is None else FIRST_POSITION
         head = await self._context.db.read(feeds.head, self.id, self.after, first)
         if head is None:
             raise UnknownSequence
@@ -118,8 +118,8 @@ class Feed:
         with trio.move_on_after(float("inf") if timeout_s is None else timeout_s):
             while True:
                 agent = self._agent()
-                if self._wish is not None:
-                    await self._context.subscriptions.use(self.id, agent, self._wish)
+                if self._terms is not None:
+                    await self._context.subscriptions.use(self.id, agent, self._terms)
                 notified = self._context.deliveries.next_delivery(self.id)
                 found, has_more = await self._page(agent, limit, size)
                 if found:
@@ -225,9 +225,9 @@ class FeedWithRemovals(Feed):
         return head
 
     async def _settle(self) -> None:
-        assert self._wish is not None
+        assert self._terms is not None
         subscriptions = self._context.subscriptions
-        await subscriptions.use(self.id, self._agent(), self._wish)
+        await subscriptions.use(self.id, self._agent(), self._terms)
         await self._watched.settle(subscriptions.listener(self.id))
 
     async def _idle(self, agent: AgentProfile, notified: trio.Event) -> None:

@@ -58,7 +58,7 @@ class UnknownSequence(InvalidInput):
     code = "unnumbered"
 
 
-class Wish(msgspec.Struct, frozen=True):
+class WatchTerms(msgspec.Struct, frozen=True):
     """What a subscriber asks for; without subjects and filters, that is everything."""
 
     about: tuple[str, ...] = ()
@@ -73,7 +73,7 @@ class _Active:
     filters: Filters
     removals: bool
     by_interests: bool
-    rights: bytes  # those with which it has caught up
+    rights: bytes  # the agent's access rights when the stored memories were last matched
     vectors: Vectors  # of its subjects
     subjects: tuple[Interest, ...]
     background: Background | None  # on which the subjects were measured
@@ -103,25 +103,25 @@ class Subscriptions:
     _erasures: int = field(default=0, init=False)
     _covered_at: float = field(default=-math.inf, init=False)
 
-    def feed_of(self, agent: AgentProfile, wish: Wish) -> FeedId:
+    def feed_of(self, agent: AgentProfile, terms: WatchTerms) -> FeedId:
         """The id of a subscription."""
-        filters = {key: each for key, each in arguments(wish.filters).items() if each is not None}
-        asked = ("subscription", agent.id, agent.users, sorted({*wish.about}), filters)
-        with_removals = (wish.by_interests,) if wish.removals else ()
+        filters = {key: each for key, each in arguments(terms.filters).items() if each is not None}
+        asked = ("subscription", agent.id, agent.users, sorted({*terms.about}), filters)
+        with_removals = (terms.by_interests,) if terms.removals else ()
         encoded = msgspec.msgpack.encode((*asked, *with_removals))
         return hmac.digest(self.node.scopes.handle_key, encoded, "sha256")[:16]
 
-    async def begin(self, agent: AgentProfile, wish: Wish, *, with_stored: bool) -> None:
+    async def begin(self, agent: AgentProfile, terms: WatchTerms, *, with_stored: bool) -> None:
         """Let a subscription cover all from now on, or `with_stored` also the recent past.
 
         With removals, that is all of the past. Such a subscription is stored without its user, so
         that it can tell of the user's erasure. Raises ScopeErased and UserRestricted.
         """
-        feed = self.feed_of(agent, wish)
+        feed = self.feed_of(agent, terms)
         now = self.node.wall()
-        oldest = self._oldest(wish)
+        oldest = self._oldest(terms)
         coverage = Coverage.beginning(oldest if with_stored else now)
-        user_id = None if wish.removals else agent.user_id
+        user_id = None if terms.removals else agent.user_id
 
         async def save(tx: Tx) -> bool:
             await self.node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
@@ -132,18 +132,18 @@ class Subscriptions:
 
         async with self._activating:
             if await self.db.transact(save):
-                await self._activate(feed, agent, wish, may_have_missed=with_stored)
+                await self._activate(feed, agent, terms, may_have_missed=with_stored)
 
-    def _oldest(self, wish: Wish) -> datetime:
+    def _oldest(self, terms: WatchTerms) -> datetime:
         """The time of the oldest memories that a subscription can be offered."""
-        return EPOCH if wish.removals else self.node.wall() - self.kept()
+        return EPOCH if terms.removals else self.node.wall() - self.kept()
 
-    async def use(self, feed: FeedId, agent: AgentProfile, wish: Wish) -> None:
+    async def use(self, feed: FeedId, agent: AgentProfile, terms: WatchTerms) -> None:
         """Keep a subscription active, or make it so. Raises UnknownSequence if it is gone."""
         while not self._touch(feed, agent):
             async with self._activating:
                 if not self._touch(feed, agent):
-                    await self._activate(feed, agent, wish, may_have_missed=True)
+                    await self._activate(feed, agent, terms, may_have_missed=True)
 
     def listener(self, feed: FeedId) -> Listener:
         """What a subscription may read and wants; call it right after `use`."""
@@ -157,27 +157,27 @@ class Subscriptions:
         return active.agent.project_id == agent.project_id
 
     async def _activate(
-        self, feed: FeedId, agent: AgentProfile, wish: Wish, *, may_have_missed: bool
+        self, feed: FeedId, agent: AgentProfile, terms: WatchTerms, *, may_have_missed: bool
     ) -> None:
         if (earlier := self._active.get(feed)) is not None:
             earlier.has_caught_up = False
         viewer = self.agents.viewer(self.agents.get(agent.id) or agent)
         coverage = await self.db.transact(
-            subscriptions.resume, feed, viewer, self._oldest(wish), self.node.wall()
+            subscriptions.resume, feed, viewer, self._oldest(terms), self.node.wall()
         )
         if coverage is None:
             raise UnknownSequence
-        vectors = await self.embedder.embed(sorted({*wish.about}))
+        vectors = await self.embedder.embed(sorted({*terms.about}))
         background = self.interests.backgrounds.get(agent.project_id)
         subjects = await self.interests.in_subjects(agent, vectors)
         since = coverage.since
-        if wish.removals:  # peers are asked for no more than for other subscriptions
+        if terms.removals:  # peers are asked for no more than for other subscriptions
             since = max(since, Coverage.beginning(self.node.wall() - self.kept()).since)
         active = _Active(
             agent,
-            wish.filters,
-            wish.removals,
-            wish.by_interests,
+            terms.filters,
+            terms.removals,
+            terms.by_interests,
             rights_of(viewer),
             vectors,
             subjects,
@@ -189,7 +189,7 @@ class Subscriptions:
         if len(self._active) > MAX_ACTIVE:
             del self._active[min(self._active, key=lambda each: self._active[each].used_at)]
         self._build()
-        if not wish.removals:
+        if not terms.removals:
             if may_have_missed:
                 await self._catch_up(self._listener_of(feed, active), agent, coverage.covered_until)
             await self.db.transact(subscriptions.cover, [feed], self.node.wall() - WRITE_TIME)

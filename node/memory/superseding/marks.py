@@ -2,8 +2,8 @@
 
 A colleague's successor only marks a memory, since nobody else can sign a version of it. A successor
 by the same agent also makes the home withdraw it: peers may never get that successor, because it is
-private or outside their interests, and releases before 0.4 ignore what it names. So does a
-successor that names a former id of a moved memory, since peers do not know that id.
+private or outside their interests. So does a successor that names a former id of a moved memory,
+since peers do not know that id.
 In all cases, the home withdraws what it has derived from the memory, which no peer could tell.
 
 All functions run in the caller's transaction, which locks derived data before any memory.

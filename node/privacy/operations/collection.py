@@ -1,8 +1,8 @@
 """Collects a person's data from this node and its members, in the order in which it is read.
 
-Each node first lists its texts without their contents. Those entries are merged and sorted here,
-and the texts are then fetched a megabyte at a time. So no more than that is ever in memory, and
-nothing is written to a disk, where no erasure would find it.
+Each node first lists its texts without their contents. Those entries, up to MAX_ENTRIES for each
+node, are merged and sorted in memory. The texts are then fetched a megabyte at a time. Nothing is
+written to a disk, where no erasure would find it.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation
-from node.api.results import CursorPage, Omittable, Result, Time
+from node.api.results import CursorPage, Result, Time
 from node.api.route import DSSE, HTML, Reply, Route
 from node.privacy.certificate_page import verified_page
 from node.privacy.operations.leftovers import checked_again
@@ -187,12 +187,11 @@ class ErasureSummary(Result):
     due_by: Time
     kind: str
     name: str | None
-    # Nodes of earlier releases do not send the following fields.
-    ticket: Omittable[str | None] = UNSET  # the reference of its registered request, else `by`
-    within: Omittable[str | None] = UNSET  # whose user or memories it erases: "agent support"
-    outcome: Omittable[str] = UNSET
-    left: Omittable[list[str]] = UNSET
-    confirmed: Omittable[bool | None] = UNSET  # by every node that was asked; null on a peer
+    ticket: str | None  # the reference of its registered request, else `by`
+    within: str | None  # whose user or memories it erases: "agent support"
+    outcome: str
+    left: list[str]
+    confirmed: bool | None  # by every node that was asked; null on a peer
 
 
 class ErasurePage(CursorPage):

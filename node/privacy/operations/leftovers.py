@@ -129,7 +129,8 @@ class _Check:
         is_still_to_erase = self._is_dry_run or node_id in self._unconfirmed
         owners = {each.owner.id for each in self._scopes if each.digest == user.digest}
         for holder in answer.holders:
-            if holder.is_held or not (is_still_to_erase and _is_covered(holder, owners)):
+            will_be_erased = is_still_to_erase and _is_covered(holder, owners)
+            if holder.is_held or not will_be_erased:
                 yield self._stored(node_id, holder)
         if answer.has_orphan_turns:
             yield self._orphan_turns(node_id)

@@ -105,7 +105,7 @@ def in_parts(whose: TextFilter) -> Iterator[TextFilter]:
 
 def outcome(call: Call, node_id: NodeId, why_not: str | None = None) -> NodeReached:
     name = node_names(call.services).get(node_id.hex(), node_id.hex()[:8])
-    why = UNSET if why_not is None else why_not.removesuffix("; see `mnemesh members`")
+    why = UNSET if why_not is None else why_not
     return NodeReached(node_id.hex(), name, why_not is None, why)
 
 
@@ -145,25 +145,23 @@ async def check_request(call: Call, number: int | None) -> None:
 
 
 async def note_step(
-    call: Call, number: int | None, step: str, whose: TextFilter, nodes: Sequence[NodeReached]
+    call: Call, number: int | None, kind: str, whose: TextFilter, nodes: Sequence[NodeReached]
 ) -> None:
-    """Record in the request which nodes a step has missed, until it is repeated and reaches them.
-
-    A person can have several user ids, so a short keyed hash tells their steps apart. The name of
-    a step for one project begins with that of the step for all agents, which makes up for it.
-    """
+    """Record in the request which nodes a step has missed, until a repeat reaches them."""
     if number is None:
         return
     is_search = whose.user_id is None
-    if is_search:
-        step += " matches"
-    else:
-        step += f" {requester_of(call.services.local, f'user {whose.user_id}').hex()[:4]}"
-    if whose.owner is not None:
-        step += f" {whose.owner.id.hex()[:8]}"
+    person = "matches" if is_search else _short_hash(call, f"user {whose.user_id}")
+    owner = None if whose.owner is None else whose.owner.id.hex()[:8]
+    step = subject_requests.Step(kind, person, owner)
     missed = {bytes.fromhex(each.node_id) for each in nodes if not each.reached}
     asked = members_of(call, None) if is_search else [bytes.fromhex(one.node_id) for one in nodes]
     reached = {*asked} - missed
     await call.services.db.transact(
         subject_requests.note_step, number, step, reached=reached, missed=missed
     )
+
+
+def _short_hash(call: Call, text: str) -> str:
+    """Tells the steps for a person's several user ids apart, without naming one."""
+    return requester_of(call.services.local, text).hex()[:4]

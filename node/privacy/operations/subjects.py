@@ -39,7 +39,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation, project_label
-from node.api.results import CursorPage, Omittable, Result, Time, UsedLimit
+from node.api.results import CursorPage, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.forget import checked_filters
 from node.privacy.finder import Conditions
@@ -153,7 +153,7 @@ class UnsearchedNode(Result):
 
     node_id: str
     address: str | None
-    name: Omittable[str | None] = UNSET  # nodes before 0.8 do not send it
+    name: str | None
 
 
 class SubjectMatchInfo(Result):
@@ -178,8 +178,8 @@ class SubjectMatches(CursorPage):
     node_id: str
     other_projects: int
     not_searched: list[UnsearchedNode]
+    node_name: str | None
     limit: UsedLimit = UNSET
-    node_name: Omittable[str | None] = UNSET  # nodes before 0.8 do not send it
 
 
 class SubjectReport(Holdings):

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
+from cachetools import FIFOCache
+
 from erasure import user_records, users
 from erasure.offline.glossary import TIERS
 from node.api.results import JsonObject, Result, encode
@@ -63,7 +65,7 @@ class RecordPlans:
 
     def __init__(self, services: Services) -> None:
         self._services = services
-        self._plans: dict[tuple[str, bytes], Plan] = {}
+        self._plans: FIFOCache[tuple[str, bytes], Plan] = FIFOCache(MAX_PLANS)
 
     async def lines(self, actor: str, whose: TextFilter, within: Within, start: int) -> asks.Lines:
         """The records from the one with the number `start` on. Raises Conflict."""
@@ -77,8 +79,6 @@ class RecordPlans:
         lines = await self._read(plan, whose.user_id, start)
         if lines.next is not None:
             self._plans[key] = plan
-            if len(self._plans) > MAX_PLANS:
-                del self._plans[next(iter(self._plans))]
         return lines
 
     async def _plan(self, whose: TextFilter, within: Within) -> Plan:

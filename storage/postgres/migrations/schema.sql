@@ -2096,8 +2096,7 @@ CREATE TABLE public.peers (
     peer_id public.id16 NOT NULL,
     erasure_key public.digest32,
     ledger_key public.digest32,
-    cosigned_size bigint DEFAULT 0 NOT NULL,
-    knows_users boolean
+    cosigned_size bigint DEFAULT 0 NOT NULL
 );
 
 CREATE VIEW public.planned_memories AS

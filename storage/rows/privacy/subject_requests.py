@@ -5,9 +5,10 @@ Each change logs the whole request, which the log of deletions encrypts, so a re
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
+from typing import NamedTuple
 
 import msgspec
 
@@ -39,7 +40,7 @@ class SubjectRequest:
 
     @property
     def missing_nodes(self) -> set[str]:
-        return {each.rpartition("/")[2] for each in self.unreached}
+        return {Gap.from_text(each).node_id.hex() for each in self.unreached}
 
 
 class WaitingRequest(msgspec.Struct, frozen=True):
@@ -130,21 +131,47 @@ async def add_erasure(tx: Tx, number: int, erasure_id: str) -> None:
         await _log(tx, number)
 
 
-async def note_step(
-    tx: Tx, number: int, step: str, *, reached: Iterable[NodeId], missed: Iterable[NodeId]
-) -> None:
-    """Record which nodes an export or a restriction has reached; `step` names it and its person.
+class Step(NamedTuple):
+    """An export or a restriction that was made for a request."""
 
-    A step also makes up for those whose names begin with its own.
-    """
+    kind: str
+    person: str  # a short hash of a user id, or `matches` for those of a search
+    owner: str | None = None  # the start of an agent's or project's id; None for all agents
+
+    def covers(self, other: Step) -> bool:
+        """Whether this step does all that the other does."""
+        is_alike = self.kind == other.kind and self.person == other.person
+        return is_alike and self.owner in (None, other.owner)
+
+
+class Gap(NamedTuple):
+    """A node that a step has missed."""
+
+    step: Step
+    node_id: NodeId
+
+    @classmethod
+    def from_text(cls, text: str) -> Gap:
+        """Read an entry of the column `unreached`."""
+        step, _, node = text.rpartition("/")
+        return cls(Step(*step.split()), bytes.fromhex(node))
+
+    def to_text(self) -> str:
+        """The entry of the column `unreached`."""
+        return f"{' '.join(filter(None, self.step))}/{self.node_id.hex()}"
+
+
+async def note_step(
+    tx: Tx, number: int, step: Step, *, reached: Container[NodeId], missed: Iterable[NodeId]
+) -> None:
+    """Record which nodes a step has missed, and close the gaps that it has made up for."""
     request = await get(tx, number, lock=True)
     if request is None:
         return
-    done = tuple(f"/{each.hex()}" for each in reached)
-    unreached = {
-        each for each in request.unreached if not (each.startswith(step) and each.endswith(done))
-    }
-    unreached |= {f"{step}/{each.hex()}" for each in missed}
+    gaps = {*map(Gap.from_text, request.unreached)}
+    closed = {gap for gap in gaps if step.covers(gap.step) and gap.node_id in reached}
+    opened = {Gap(step, node_id) for node_id in missed}
+    unreached = {gap.to_text() for gap in (gaps - closed) | opened}
     if unreached != {*request.unreached}:
         await tx.execute(SQL.set_unreached, number=number, unreached=sorted(unreached))
         await _log(tx, number)

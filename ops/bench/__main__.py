@@ -97,7 +97,7 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         " chat: any of pgvector, history, session, tokens, http, returning, reader, nodes,"
         " minilm and release, with commas between them;"
         " peers: ambitions, for only the recalls next to pgvector;"
-        " against: users, append, index for --size general memories,"
+        " against: users, append, calls, index for --size general memories,"
         " or laptop for the start and idling (3 minutes)",
     )
     parser.add_argument("--seed", type=int, help="gossip: repeat the run that printed this seed")

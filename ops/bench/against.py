@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from rich.console import Console
 
-from ops.bench import append_cost, laptop, quality_tasks
+from ops.bench import append_cost, call_cost, laptop, quality_tasks
 from ops.bench.chat.chats import invent_histories, read_histories
 from ops.bench.real_corpus import RealCorpus
 from ops.bench.releases import LAST_RELEASE, export
@@ -54,6 +54,8 @@ def run(
         return _index(console, folders[-1] if folders else LAST_RELEASE, RealCorpus(size, texts))
     if part == "append":
         return _append(console, folders, size)
+    if part == "calls":
+        return _calls(console, folders[-1] if folders else LAST_RELEASE, real_texts(texts), size)
     tasks = quality_tasks.load(Path(folders[0])) if folders else []
     talks = next((each for each in tasks if each.corpora[0].turns[0].speaker), None)
     if talks is None:
@@ -91,6 +93,14 @@ def _append(console: Console, folders: Sequence[str], appends: int) -> int:
     result = Result("against")
     with both_sides(commit) as sides:
         append_cost.measure(sides, histories, appends, result)
+    result.show(console, commit)
+    return 0 if result.ok else 1
+
+
+def _calls(console: Console, commit: str, texts: Sequence[str], calls: int) -> int:
+    result = Result("against")
+    with both_sides(commit) as sides:
+        call_cost.measure(sides, texts, calls, result)
     result.show(console, commit)
     return 0 if result.ok else 1
 

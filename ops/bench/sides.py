@@ -30,13 +30,15 @@ class Side:
 
     def __init__(self, node: Node, client: subprocess.Popen[str]) -> None:
         self.node, self._client = node, client
+        self.client_cpu_s = 0.0
+        """The client's CPU time in the last `call`."""
 
     def call(self, agent: str, method: str, calls: Sequence[Any]) -> tuple[Timing, list[list[str]]]:
         """The times of the calls, and the source ids of their hits."""
         assert self._client.stdin is not None
         assert self._client.stdout is not None
         print(json.dumps([agent, method, calls]), file=self._client.stdin, flush=True)
-        seconds, answers = json.loads(self._client.stdout.readline())
+        seconds, answers, self.client_cpu_s = json.loads(self._client.stdout.readline())
         per = len(calls[0]) if isinstance(calls[0], list) else 1
         return Timing(tuple(seconds), sum(seconds), per), answers
 
@@ -83,9 +85,7 @@ def sides_with(earlier: Path) -> Iterator[list[Side]]:
 
 @contextmanager
 def _side(workspace: Path, checkout: Path) -> Iterator[Side]:
-    config: dict[str, Any] = {"network": {"port": 0}}
-    if NEW_SEARCH["index"] in (checkout / "ops/agent.example.yaml").read_text("utf-8"):  # from 0.6
-        config["search"] = NEW_SEARCH
+    config: dict[str, Any] = {"network": {"port": 0}, "search": NEW_SEARCH}
     node = Node(workspace.name, workspace, workspace.with_suffix(".log"), 0, config, root=checkout)
     node.write_config()
     command = [

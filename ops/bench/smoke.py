@@ -46,6 +46,7 @@ SMALLEST: Final = {
         "--part laptop --size 100",
         "--part index --size 200",
         "--part append --size 300",
+        "--part calls --size 30",
     ],
     "million": ["--size 1000"],
     "users": ["--size 1000"],

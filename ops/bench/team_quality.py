@@ -43,13 +43,13 @@ def _measure(
     queries = [each.query for each in team.questions]
     contexts = {
         "bm25s": _by_bm25(passages(team), queries),
-        "newcomer": team_runs.contexts(node.workspace, NEWCOMER, queries),
-        "participant": team_runs.contexts(node.workspace, team.busiest_agent(), queries),
+        "newcomer": team_runs.contexts(node, NEWCOMER, queries),
+        "participant": team_runs.contexts(node, team.busiest_agent(), queries),
     }
     if with_cold:
         console.print("with nine tenths cold ...")
         keep_a_tenth(node)
-        contexts["cold"] = team_runs.contexts(node.workspace, NEWCOMER, queries)
+        contexts["cold"] = team_runs.contexts(node, NEWCOMER, queries)
     columns = {title: shares(team.questions, texts) for title, texts in contexts.items()}
     table = Table(name, "questions", *columns, header_style="bold")
     for kind in columns["newcomer"]:

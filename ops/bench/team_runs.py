@@ -9,14 +9,12 @@ from __future__ import annotations
 import gzip
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import ExitStack
-from functools import cache
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from mnemesh import BlockingClient
+from mnemesh.client.chat import shortened
 from ops.mesh.nodes import Node
 
 FILES: Final = "team-runs*.json.gz"
@@ -86,35 +84,27 @@ def load(folder: Path) -> dict[str, Team]:
 
 def replay(node: Node, runs: Sequence[Run]) -> None:
     """Let each agent append its turns under the run's key, one at a time; adds the newcomer."""
-    with ExitStack() as clients:
-
-        @cache
-        def agent(name: str) -> BlockingClient:
-            # Over HTTP, since the client cannot read how an earlier release describes an agent.
-            node.api.post(
-                "/api/agents", {"name": name, "project": PROJECT, "read_policy": "shared"}
-            )
-            return clients.enter_context(BlockingClient(node.workspace, agent=name))
-
-        clients.enter_context(BlockingClient(node.workspace)).project(PROJECT)
-        agent(NEWCOMER)
-        for run in runs:
-            for each in run.messages:
-                name = each.agent if each.role == "assistant" else None
-                turn = {"role": each.role, "content": each.text, "name": name}
-                agent(each.agent).append_turns(run.id, [turn], only_new=True)
+    node.api.post("/api/projects", {"name": PROJECT})
+    names = {NEWCOMER, *(each.agent for run in runs for each in run.messages)}
+    for name in sorted(names):
+        node.api.post("/api/agents", {"name": name, "project": PROJECT, "read_policy": "shared"})
+    for run in runs:
+        for each in run.messages:
+            speaker = each.agent if each.role == "assistant" else None
+            turn = {"role": each.role, "content": shortened(each.text, each.role), "name": speaker}
+            body = {"agent_id": each.agent, "session": run.id, "messages": [turn], "only_new": True}
+            node.api.post("/api/sessions/append", body)
 
 
-def contexts(workspace: Path, reader: str, queries: Sequence[str]) -> list[str]:
+def contexts(node: Node, reader: str, queries: Sequence[str]) -> list[str]:
     """The context that an agent of the project gets for each query."""
     texts = []
-    with BlockingClient(workspace) as client:
-        agent = client.project(PROJECT).agent(reader)
-        for query in queries:
-            found = agent.context(query, BUDGET)
-            if found.degraded or found.tokens > BUDGET:
-                raise TimeoutError(f"a context of {found.tokens} tokens: {found.degraded}")
-            texts.append(found.text)
+    for query in queries:
+        body = {"agent_id": reader, "query": query, "max_tokens": BUDGET}
+        found = node.api.post("/api/context", body)
+        if found["degraded"] or found["tokens"] > BUDGET:
+            raise TimeoutError(f"a context of {found['tokens']} tokens: {found['degraded']}")
+        texts.append(found["text"])
     return texts
 
 

@@ -73,7 +73,7 @@ def _time_contexts(
 def _check_long_run_is_quoted(
     side: Side, queries: Sequence[str], name: str, result: Result
 ) -> None:
-    contexts = team_runs.contexts(side.node.workspace, NEWCOMER, queries)
+    contexts = team_runs.contexts(side.node, NEWCOMER, queries)
     share = statistics.fmean(LONG_KEY in each for each in contexts)
     what = "contexts that quote the long run"
     result.check(f"{name}_long_quoted", what, share, ">=", LEAST_IN_LONG_RUN)

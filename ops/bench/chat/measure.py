@@ -7,7 +7,6 @@ share a node take turns in rounds, because the speed of a shared machine drifts.
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
@@ -19,7 +18,7 @@ from typing import Any, Final
 
 from rich.console import Console
 
-from mnemesh import AsyncClient, BlockingClient
+from mnemesh import BlockingClient
 from node.cli.model_choice import choose_model
 from node.process.workspace import Workspace
 from ops.bench import peer_postgres
@@ -32,7 +31,6 @@ from ops.bench.chat.rounds import Round, Servers, play, postmaster_in, readers_o
 from ops.bench.releases import LAST_RELEASE, export
 from ops.bench.request_load import by_tasks
 from ops.bench.result import Result
-from ops.mesh.earlier_port import without_new_fields
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import ROOT, UP, Node, free_port
 
@@ -137,14 +135,14 @@ class Service:
         """Store what these chats have before the measurement."""
 
         async def store_chat(chat: Chat) -> None:
-            user = client.for_user(chat.user)
-            appended = await user.append_turns(chat.session, chat.messages[: chat.stored])
-            self.turns += len(appended.ids)
-            if chat.stored == len(chat.messages):
-                await user.end_session(chat.session)  # or the node would, during a measurement
+            session = {"user_id": chat.user, "session": chat.session}
+            turns = session | {"messages": chat.messages[: chat.stored]}
+            appended = await asyncio.to_thread(self.node.api.post, "/api/sessions/append", turns)
+            self.turns += len(appended["ids"])
+            if chat.stored == len(chat.messages):  # else the node ends it during a measurement
+                await asyncio.to_thread(self.node.api.post, "/api/sessions/end", session)
 
-        async with AsyncClient(self.node.workspace) as client:
-            await by_tasks(store_chat, chats, clients=2)
+        await by_tasks(store_chat, chats, clients=1)
         await Servers.of_nodes(self.node).wait_until_quiet()
 
     def new_chats(self, load: Load) -> list[Chat]:
@@ -324,13 +322,12 @@ class Benchmark:
 
     async def _compare_ram_with_release(self) -> None:
         self.console.print(f"storing the same turns with {LAST_RELEASE} ...")
-        # Each client would warn that this node is older than the installed version.
-        logging.getLogger("mnemesh.client").setLevel(logging.ERROR)
         checkout = export(LAST_RELEASE, self.folder / "release")
         config = self.service.node.config
-        with without_new_fields(), self._other_service("R", config, checkout) as service:
+        with self._other_service("R", config, checkout) as service:
             await service.store(service.past())
-            self.rounds[f"release_{WARM_UP.name}"].append(await service.play(WARM_UP))
+            over_http = replace(WARM_UP, over_http=True)  # this client cannot call that release
+            self.rounds[f"release_{WARM_UP.name}"].append(await service.play(over_http))
             ratio = self.result.figures["ram_mib"] / resident_mib(service.node)
         meaning = "the node's RAM / the last release's, after the warm-up"
         self.result.check("ram_by_release", meaning, ratio, "<=", MOST_RAM_BY_RELEASE)

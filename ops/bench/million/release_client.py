@@ -8,15 +8,15 @@ from __future__ import annotations
 import json
 import sys
 import time
-from importlib import import_module
 
 import numpy as np
 import trio
 
+import mnemesh
+
 
 async def store(workspace: str, vectors_file: str) -> None:
     """Reads the texts, the size of a batch and the batches in flight as JSON."""
-    library = import_module("node.client")
     texts, size, writers = json.load(sys.stdin)
     vectors, starts = np.load(vectors_file), iter(range(0, len(texts), size))
     seconds: list[float] = []
@@ -26,11 +26,11 @@ async def store(workspace: str, vectors_file: str) -> None:
             begun = time.perf_counter()
             pairs = zip(texts[start : start + size], vectors[start:], strict=False)
             await client.remember_batch(
-                [library.MemoryDraft(text, vector=vector.tobytes()) for text, vector in pairs]
+                [mnemesh.MemoryDraft(text, vector=vector.tobytes()) for text, vector in pairs]
             )
             seconds.append(time.perf_counter() - begun)
 
-    async with library.open_client(workspace) as client:
+    async with mnemesh.open_client(workspace) as client:
         await client.ping()
         begun = time.perf_counter()
         async with trio.open_nursery() as nursery:

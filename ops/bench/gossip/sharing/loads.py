@@ -200,7 +200,7 @@ async def _recall_until(task: asyncio.Task[None], member: Member, team: Team) ->
     times_ms = []
     for text in itertools.cycle(team.shared.values()):
         begun = time.monotonic()
-        await member.client.recall(text[:QUERY_CHARACTERS])
+        await member.call("recall", {"query": text[:QUERY_CHARACTERS]})
         times_ms.append(1000 * (time.monotonic() - begun))
         await asyncio.wait([task], timeout=RECALL_PAUSE_S)
         if task.done():

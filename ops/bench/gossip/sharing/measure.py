@@ -1,13 +1,12 @@
 """Runs loads on a mesh of real nodes, and checks what each node holds afterwards.
 
 An earlier commit gets a mesh of its own. The two run side by side and take turns at each load, with
-the same texts and this checkout's client, because the speed of a machine drifts.
+the same texts, because the speed of a machine drifts. Both are then called over HTTP.
 """
 
 from __future__ import annotations
 
 import asyncio
-import logging
 import shutil
 import statistics
 import tempfile
@@ -29,7 +28,6 @@ from ops.bench.gossip.sharing.team import Team
 from ops.bench.gossip.sharing.texts import choose_texts
 from ops.bench.releases import export
 from ops.bench.result import Result
-from ops.mesh.earlier_port import without_new_fields
 from ops.mesh.mesh_run import NotInTime
 from ops.mesh.nodes import ROOT, NodeFailed, await_exit
 from ops.mesh.writers import FeedError
@@ -130,16 +128,15 @@ class _Benchmark:
         capacity = sum(map(len, self.texts.values()))
 
         def team(name: str, checkout: Path) -> Team:
-            return Team(stack, self.root / name, checkout, self.options.delay_ms, capacity)
+            delay_ms = self.options.delay_ms
+            over_http = self.options.against is not None
+            return Team(stack, self.root / name, checkout, delay_ms, capacity, over_http)
 
         sides = [_Side("", team("own", ROOT), self.own_costs)]
         if commit := self.options.against:
             self._say(f"sharing: building {commit}")
             checkout = export(commit, self.root / "checkout")
             self.result.figures[f"{EARLIER}commit"] = commit
-            # Each client would warn that its node is older than the installed version.
-            logging.getLogger("mnemesh.client").setLevel(logging.ERROR)
-            stack.enter_context(without_new_fields())
             sides.append(_Side(EARLIER, team("earlier", checkout), self.earlier_costs))
         return sides
 

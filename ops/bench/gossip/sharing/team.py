@@ -43,6 +43,7 @@ class Team:
     checkout: Path
     delay_ms: int
     capacity: int  # each member must keep at least this many copies
+    over_http: bool = False
     nodes: list[Node] = field(default_factory=list)
     members: list[Member] = field(default_factory=list)
     proxies: list[LinkProxy] = field(default_factory=list)
@@ -75,7 +76,7 @@ class Team:
     async def add_member(self, node: Node) -> Member:
         """Let the agent of a running node share with the project, and connect to it."""
         node.api.post(f"/api/projects/{PROJECT}/share")
-        member = await self.stack.enter_async_context(open_member(node))
+        member = await self.stack.enter_async_context(open_member(node, self.over_http))
         self.members.append(member)
         return member
 

@@ -7,7 +7,6 @@ from hypothesis import strategies as st
 import gossip.cores.walk
 from gossip.cores.walk_events import Persist, SendCopy, StartWalk
 from gossip.settings import PPM, GossipSettings
-from gossip.wire.messages import Hop
 from ops.bench.gossip.walk_mesh import Faults, WalkMesh
 from tests.support.walk_facts import (
     FAR,
@@ -27,13 +26,14 @@ from tests.support.walk_facts import (
 directions = st.sampled_from([NEAR, FAR, (0.8, 0.6), (0.5, 0.9), None])
 crowds = st.lists(directions, max_size=30).map(lambda found: peers(*found))
 headers = st.builds(
-    Hop,
-    st.integers(0, 10**7),
-    st.integers(0, 14),
-    st.integers(0, 4_000_000),
-    st.integers(0, 3),
-    st.integers(-PPM, PPM),
-    st.lists(st.integers(1, 30).map(lambda n: node(n)[:4]), max_size=32).map(tuple),
+    header,
+    energy=st.integers(0, 10**7),
+    hop=st.integers(0, 14),
+    age_ms=st.integers(0, 4_000_000),
+    explore=st.integers(0, 3),
+    best_ppm=st.integers(-PPM, PPM),
+    skip=st.lists(st.integers(1, 30).map(lambda n: node(n)[:4]), max_size=32).map(tuple),
+    unknown=st.sampled_from([b"", b"\xff"]),
 )
 meshes = st.builds(
     lambda size, seed, share, loss, repeat, delay: WalkMesh(

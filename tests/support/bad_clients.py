@@ -18,6 +18,7 @@ import trio
 
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode
+from tests.support.port import call
 
 CLIENTS: Final = 100  # connections, each with one of the faults
 RECONNECT_S: Final = (1.0, 3.0)
@@ -110,7 +111,7 @@ async def deaf(stream: trio.abc.Stream, token: str) -> None:
     number = 0
     while True:
         number += 1
-        await stream.send_all(encode(messages.Recall(number, "deploys", limit=50, fast=True)))
+        await stream.send_all(encode(call(number, "recall", query="deploys", limit=50, fast=True)))
         await trio.sleep(ASK_S)
 
 

@@ -71,7 +71,7 @@ async def memories(edge: Edge, text: str) -> dict[str, str]:
 
 
 async def say(
-    port: Port, who: str, agent: str, request: messages.Message | None = None
+    port: Port, who: str, agent: str, request: messages.Invoke | None = None
 ) -> tuple[str, str]:
     """The answer to a hello for an agent, or to a request after it, and its text."""
     raw = await port.raw(hello=False)
@@ -80,10 +80,7 @@ async def say(
     reply = await raw.hear()
     if request is not None:
         assert isinstance(reply, messages.Welcome)
-        await raw.say(request)  # type: ignore[arg-type]
+        await raw.say(request)
         reply = await raw.hear()
     await raw.stream.aclose()
-    if isinstance(reply, messages.FoundMany) and reply.missing:
-        return "404", ""
-    fault = reply.outcomes[0].fault if isinstance(reply, messages.BatchRemembered) else reply
-    return CODES.get(getattr(fault, "code", ""), "yes"), getattr(fault, "text", "")
+    return CODES.get(getattr(reply, "code", ""), "yes"), getattr(reply, "text", "")

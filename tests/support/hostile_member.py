@@ -239,7 +239,6 @@ async def plant_tombstones(liar: HostileMember) -> None:
                 liar.tombstone(liar.key, hlc=b"\xff" * 8),
                 b"\x82\xa1b\xc4\x01\x00\xa1s\xc4\x01\x00",
             ),
-            0,
         )
     )
 

@@ -21,7 +21,6 @@ import trio
 from msgspec import structs
 
 from gossip import service
-from gossip.cores.profile import Profile
 from gossip.drivers.copies.diff_repair import DiffPuller, Exchange, Pulled
 from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.links import Links
@@ -83,11 +82,6 @@ async def tracked_dial(address: str, links: Links, peer: NodeId | None) -> PeerC
         return await dial(address, links, peer)
     finally:
         running_dials.remove(pair)
-
-
-def forms_of(own: Profile | None) -> tuple[Profile | None, ...]:
-    """What a peer may have of a node's profile."""
-    return (own,) if own is None else (own, own.simple)
 
 
 class OtherEmbedder(FakeEmbedder):
@@ -376,7 +370,7 @@ class MeshNode(Opened):
                 and {self.id, other.id} not in running_dials
                 and all(
                     to.mesh.replica.profiles.get(of.id, project)
-                    in forms_of(of.mesh.replica.own_profile(project))
+                    == of.mesh.replica.own_profile(project)
                     for project in self.mesh.hellos.named_projects(other.id)
                     for of, to in ((self, other), (other, self))
                 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -70,6 +71,21 @@ class Port:
         return raw
 
 
+def call(number: int, operation: str, **fields: Any) -> messages.Invoke:
+    """The request for an operation with these fields."""
+    return messages.Invoke(number, operation, json.dumps(fields).encode())
+
+
+def result_of(reply: messages.Reply | None) -> Any:
+    """The JSON of a reply that must be a result."""
+    assert isinstance(reply, messages.Result), reply
+    return json.loads(reply.data)
+
+
+def content_of(delivery: messages.Delivery) -> str:
+    return json.loads(delivery.memory)["content"]
+
+
 class Raw:
     """One connection without any manners."""
 
@@ -93,6 +109,11 @@ class Raw:
                 return None
             self._frames = self._buffer.feed(data)
         return read_reply(self._frames.pop(0))
+
+    async def hears_the_answer_to(self, number: int) -> bool:
+        """Whether the next reply is the result of this request."""
+        reply = await self.hear()
+        return isinstance(reply, messages.Result) and reply.id == number
 
 
 @pytest.fixture

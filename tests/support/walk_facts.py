@@ -16,7 +16,7 @@ from gossip.cores.profile import Candidate, Profile, ProfileEntry, View
 from gossip.cores.walk import Walk
 from gossip.cores.walk_events import Metric, OutEvent, RecvCopy, SeenWalk, WalkContext, WalkDiff
 from gossip.settings import PPM, GossipSettings
-from gossip.wire.messages import Branch, Hop
+from gossip.wire.messages import Branch
 from storage.identity import clock
 
 WALL = 1_700_000_000_000
@@ -75,9 +75,12 @@ def facts(
     return WalkContext(seen, mine, View(candidates, complete), members, stamp, ORDER, **others)
 
 
-def header(energy: int = 30_000, hop: int = 1, **others: Any) -> Hop:
-    fields = {"age_ms": 0, "explore": 0, "best_ppm": -PPM, "skip": ()} | others
-    return Hop(energy, hop, **fields)
+def header(energy: int = 30_000, hop: int = 1, **others: Any) -> Branch:
+    """A branch by another list of members, which leaves its receiver responsible for all."""
+    fields = {"age_ms": 0, "explore": 0, "best_ppm": -PPM, "skip": ()}
+    fields |= {"members": b"else", "wanted": b"", "unknown": b"\xff", "bulk": False}
+    fields["explore_milli"] = energy * GossipSettings().eps_ppm // PPM
+    return Branch(energy, hop, **fields | others)
 
 
 def branch(
@@ -90,7 +93,7 @@ def branch(
 
 def copy(
     given: WalkContext,
-    hop: Hop | None = None,
+    hop: Branch | None = None,
     *,
     of: WalkDiff | None = None,
     peer: bytes = node(900),

@@ -11,6 +11,10 @@ from collections.abc import Iterable
 
 from tests.upgrade.replay import FIRST, NINTH, since
 
+RESULTS = (
+    "Deleted|Forgotten|FoundMany|HistoryEntry|Hit|ItemRecord|MemoryRecord|Outcome"
+    "|StoredConversation"
+)
 BROKEN_AFTER_FIRST = (
     # An export has ids instead of names, which can be reused after an erasure.
     r"^/api/memory/export\[\]\.(agent_id|project) was '\w+' and is '[-0-9a-f]{36}'$",
@@ -29,6 +33,11 @@ BROKEN_AFTER_NINTH = (
     r"^python mnemesh\.\w+\((place|patience_s)\)$",
     r"^cli mnemesh (recall|list|context) --about$",
     r"^cli mnemesh token create --user$",
+    # Only the client makes results, which now have all fields of their operation.
+    rf"^python mnemesh\.({RESULTS})\(\w+\)",
+    rf"^\w+ is required in python mnemesh\.({RESULTS})$",
+    # A member of another version counts as offline.
+    r"\ballow_outdated\b",
     # It was always 0.
     r"^metric mnemesh_gossip_hlc_parked$",
 )

@@ -170,7 +170,7 @@ def test_a_bomb_is_malformed_with_flat_memory(bomb):
         [2, NONCE.decode()],
         [3, "x" * 65],
         [3, "line\nbreak"],
-        [11, DIGEST, "evil", "", NONCE],
+        [15, [[DIGEST, "evil", ""]], NONCE],
         [13, DIGEST, 4, 1, b"four"],
         [13, DIGEST, 4, 1, b""],
         [30, "other.topic", b"", 1, 0, b"x"],
@@ -187,8 +187,8 @@ def test_a_field_outside_its_type_or_bound_is_malformed(fields):
 
 
 def test_error_text_names_the_place_and_not_the_value():
-    with pytest.raises(Malformed, match=r"\[2\]") as caught:
-        decode(msgspec.msgpack.encode([11, DIGEST, "secret text", "", NONCE]))
+    with pytest.raises(Malformed, match=r"\[1\]\[0\]\[1\]") as caught:
+        decode(msgspec.msgpack.encode([15, [[DIGEST, "secret text", ""]], NONCE]))
     assert "secret" not in str(caught.value)
     assert caught.value.__cause__ is None
 

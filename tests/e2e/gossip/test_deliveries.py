@@ -18,6 +18,7 @@ from ops.mesh.api import ApiError, Unreachable
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import COMMAND, ROOT, Node
 from tests.e2e.programs import add_agents, programs
+from tests.support.port import content_of
 
 pytestmark = pytest.mark.e2e
 
@@ -177,7 +178,7 @@ async def _carl(asleep: trio.SocketStream, path: object, count: int) -> list[str
                     for body in buffer.feed(data):
                         reply = read_reply(body)
                         if isinstance(reply, messages.Delivery):
-                            found.append(reply.memory.content)
+                            found.append(content_of(reply))
                             after = reply.seq
             except trio.BrokenResourceError:
                 await stream.aclose()

@@ -11,12 +11,12 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
-import msgspec
 import numpy as np
 import pytest
 import trio
 import trio.testing
 
+import mnemesh
 from mnemesh.client import (
     BlockingClient,
     InvalidArgument,
@@ -31,7 +31,7 @@ from mnemesh.client.wire.codec import encode
 from storage.group_commit import CommitItem
 from storage.identity.keyring import fingerprint_of
 from storage.model import id_text
-from tests.support.port import Port, Raw, port
+from tests.support.port import Port, Raw, call, port, result_of
 from tests.support.services import Edge, edge
 
 __all__ = ["edge", "port"]
@@ -299,12 +299,12 @@ async def test_an_agent_that_was_erased_is_cut_off(port: Port) -> None:
 # --- who stays out ------------------------------------------------------------------------------
 
 GARBAGE = {
-    "no hello": encode(messages.Ping(1)),
+    "no hello": encode(messages.ping(1)),
     "http": b"GET / HTTP/1.1\r\nHost: x\r\n\r\n",
     "zeros": bytes(64),
     "large": b"\x7f\xff\xff\xff",
     "nest": (200).to_bytes(4, "big") + b"\x91" * 200,
-    "version": encode(messages.Hello(7)),
+    "version": encode(messages.Hello(messages.VERSION + 1)),
 }
 
 
@@ -323,7 +323,7 @@ async def test_garbage_ends_its_own_connection_with_a_reason(port: Port, name: s
     [
         b"\x00\x00\x00\x02\x91\x63",
         encode(messages.Hello(1)),
-        encode(messages.Ping(1))[:-1] + b"\xc0",
+        encode(messages.ping(1))[:-1] + b"\xc3",
         (messages.MAX_FRAME + 1).to_bytes(4, "big"),
     ],
 )
@@ -335,31 +335,29 @@ async def test_a_broken_rule_after_the_hello_ends_the_connection(port: Port, sen
     assert (reply.id, await raw.hear()) == (0, None)
 
 
-FIRST_DRAFT = ["tea", None, "fact", [], None, 0.5, False, "global", *[None] * 7]
-
-
 @pytest.mark.parametrize(
-    "sent",
+    ("version", "code", "advice"),
     [
-        [2, 1, FIRST_DRAFT],
-        [3, 70_000, [FIRST_DRAFT]],
-        [3, 200, [FIRST_DRAFT] * 20],
-        [4, 1, "tea", None, 10, False, False, None, None],
+        (1, "client_outdated", "install that version of the client"),
+        (messages.VERSION - 1, "client_outdated", "install that version of the client"),
+        (messages.VERSION + 1, "node_outdated", "upgrade the node"),
     ],
 )
-@pytest.mark.slow
-async def test_a_client_of_the_first_release_is_told_to_upgrade(port: Port, sent: Any) -> None:
-    raw, body = await port.raw(), msgspec.msgpack.encode(sent)
-    await raw.say(len(body).to_bytes(4, "big") + body)
+async def test_a_client_of_another_version_is_told_what_to_upgrade(
+    port: Port, version: int, code: str, advice: str
+) -> None:
+    raw = await port.raw(hello=False)
+    await raw.say(messages.Hello(version))
     reply = await raw.hear()
-    assert isinstance(reply, messages.Failed)
-    assert "older protocol and must be upgraded" in reply.text
-    assert await port.edge.world.value("SELECT count(*) FROM memories WHERE kind = 'cell'") == 0
+    assert (reply.id, reply.code, reply.retryable) == (0, code, False)
+    assert advice in reply.text
+    assert mnemesh.__version__ in reply.text
+    assert await raw.hear() is None
 
 
 async def test_a_number_in_use_may_not_be_used_again(port: Port) -> None:
     raw = await port.raw()
-    ask = messages.List(7)
+    ask = call(7, "list")
     await raw.say(encode(ask) + encode(ask))
     replies = [await raw.hear(), await raw.hear()]
     assert any(isinstance(one, messages.Failed) and one.id == 0 for one in replies)
@@ -396,7 +394,7 @@ async def test_a_client_that_reads_nothing_is_cut_off_and_the_others_are_served(
         await port.restart(send_s=0.2)
         stalled = await port.raw()
         (vector,) = await port.edge.world.context.embedder.embed(["harbour tide"])
-        ask = encode(messages.Recall(1, "", vector.tobytes(), 3, True))
+        ask = encode(call(1, "recall", vector=vector.tolist(), limit=3, fast=True))
         with trio.fail_after(60), pytest.raises(trio.BrokenResourceError):  # noqa: PT012
             while True:
                 await stalled.say(ask)
@@ -414,7 +412,7 @@ async def test_a_request_keeps_its_slot_until_its_reply_is_sent(port: Port, kind
     row = await port.edge.world.store(port.edge.world.context.agents.resolve(None), LONG)
     await port.restart(in_flight=1, send_s=0.4)
     raw = await port.raw()
-    await raw.say(messages.Get(1, row.id) if kind == "get" else remember(1, LONG))
+    await raw.say(call(1, "get", id=id_text(row.id)) if kind == "get" else remember(1, LONG))
     await raw.say(remember(2, TEXT))
     with trio.fail_after(20), suppress(trio.BrokenResourceError):
         while True:  # until the node closes the connection
@@ -428,9 +426,9 @@ async def test_a_pause_in_reading_does_not_count_for_the_deadline_of_a_frame(por
     row = await port.edge.world.store(port.edge.world.context.agents.resolve(None), LONG)
     await port.restart(backlog_bytes=0, frame_s=0.3)
     raw = await port.raw()
-    await raw.say(messages.Get(1, row.id))
+    await raw.say(call(1, "get", id=id_text(row.id)))
     await trio.lowlevel.wait_readable(raw.stream.socket)
-    ping = encode(messages.Ping(2))
+    ping = encode(messages.ping(2))
     await raw.say(ping[:-1])
     await trio.sleep(0.4)
     await raw.say(ping[-1:])
@@ -444,10 +442,12 @@ async def test_fast_and_hybrid_recalls_of_one_write_keep_their_kind(
     async with port.client() as client:
         await client.remember(TEXT)
     raw = await port.raw()
-    asked = [messages.Recall(1 if fast else 2, TEXT, fast=fast, reach="local") for fast in order]
+    asked = [
+        call(1 if fast else 2, "recall", query=TEXT, fast=fast, reach="local") for fast in order
+    ]
     await raw.say(b"".join(map(encode, asked)))
     replies = (await answers(raw, 2)).values()
-    sources = {one.id: one.hits[0].source for one in replies if isinstance(one, messages.Answer)}
+    sources = {one.id: result_of(one)["results"][0]["source"] for one in replies}
     assert sources == {1: "vector", 2: "hybrid"}
 
 
@@ -480,8 +480,8 @@ async def test_more_connections_than_allowed_are_turned_away(port: Port) -> None
         await third.say(messages.Hello(messages.VERSION))
         assert (await third.hear()).code == "too_many_connections"
         assert await third.hear() is None
-        await second.say(messages.Ping(1))
-        assert isinstance(await second.hear(), messages.Pong)
+        await second.say(messages.ping(1))
+        assert await second.hears_the_answer_to(1)
 
 
 async def test_connections_without_a_hello_make_room_for_new_ones(port: Port) -> None:
@@ -531,8 +531,8 @@ async def test_a_node_that_stays_away_is_unavailable(port: Port) -> None:
     await port.start()
 
 
-def remember(number: int, content: str, **fields: Any) -> messages.Remember:
-    return messages.Remember(number, MemoryDraft(content, **fields))
+def remember(number: int, content: str, **fields: Any) -> messages.Invoke:
+    return call(number, "remember", content=content, **fields)
 
 
 async def answers(raw: Raw, count: int) -> dict[int, messages.Reply | None]:
@@ -541,8 +541,8 @@ async def answers(raw: Raw, count: int) -> dict[int, messages.Reply | None]:
         while len(found) < count:
             reply = await raw.hear()
             assert reply is not None
-            assert not isinstance(reply, messages.Welcome)
-            found[reply.id] = reply
+            if not isinstance(reply, messages.ResultPart):
+                found[reply.id] = reply
     return found
 
 
@@ -551,7 +551,7 @@ async def test_remembers_of_one_write_each_get_their_own_answer(port: Port) -> N
     asked = [
         remember(1, "one"),
         remember(2, "one"),
-        remember(3, "three", vector=bytes(8)),
+        remember(3, "three", vector=[0.0, 0.0]),
         remember(4, "four", project="nowhere"),
         remember(5, "five"),
     ]
@@ -563,18 +563,17 @@ async def test_remembers_of_one_write_each_get_their_own_answer(port: Port) -> N
     }
     assert codes == {1: "stored", 2: "stored", 3: "invalid", 4: "not_found", 5: "stored"}
     ones = [replies[1], replies[2]]
-    assert sorted(one.deduped for one in ones if isinstance(one, messages.Remembered)) == [0, 1]
+    assert sorted(result_of(one)["deduped"] for one in ones) == [0, 1]
 
 
 async def test_more_remembers_than_may_be_in_flight_are_all_stored(port: Port) -> None:
     raw = await port.raw()
     asked = [encode(remember(number, f"text {number}")) for number in range(1, 101)]
-    await raw.say(b"".join([*asked[:50], encode(messages.Ping(200)), *asked[50:]]))
+    await raw.say(b"".join([*asked[:50], encode(messages.ping(200)), *asked[50:]]))
     replies = await answers(raw, 101)
-    assert all(
-        isinstance(reply, messages.Pong if number == 200 else messages.Remembered)
-        for number, reply in replies.items()
-    )
+    del replies[200]
+    stored = {number: result_of(reply)["content"] for number, reply in replies.items()}
+    assert stored == {number: f"text {number}" for number in range(1, 101)}
 
 
 async def test_each_local_agent_has_its_own_allowance(port: Port) -> None:
@@ -594,7 +593,7 @@ async def test_each_local_agent_has_its_own_allowance(port: Port) -> None:
 
 async def test_a_number_of_a_remember_in_use_may_not_be_used_again(port: Port) -> None:
     raw = await port.raw()
-    await raw.say(encode(remember(7, "one")) + encode(messages.Get(7, bytes(16))))
+    await raw.say(encode(remember(7, "one")) + encode(call(7, "get", id=id_text(bytes(16)))))
     with trio.fail_after(20):
         reply = await raw.hear()
     assert isinstance(reply, messages.Failed)
@@ -605,7 +604,7 @@ async def test_a_remember_that_is_cancelled_before_its_commit_is_left_out(port: 
     world = port.edge.world
     raw = await port.raw()
     await raw.say(remember(1, "makes the epochs known"))
-    assert isinstance(await raw.hear(), messages.Remembered)
+    assert await raw.hears_the_answer_to(1)
     commits = world.context.commits
     async with trio.open_nursery() as nursery:
         begun, go_on = trio.Event(), trio.Event()
@@ -620,9 +619,9 @@ async def test_a_remember_that_is_cancelled_before_its_commit_is_left_out(port: 
         await raw.say(
             b"".join(encode(remember(number, f"text {number}")) for number in (2, 3, 4))
             + encode(messages.Cancel(3))
-            + encode(messages.Ping(5))
+            + encode(messages.ping(5))
         )
-        assert await answers(raw, 1) == {5: messages.Pong(5)}
+        assert await raw.hears_the_answer_to(5)
         go_on.set()
     assert set(await answers(raw, 2)) == {2, 4}
     rows = await world.rows("SELECT content FROM memories WHERE content LIKE 'text%' ORDER BY 1")
@@ -669,7 +668,7 @@ async def test_the_blocking_client_does_the_same_from_threads(port: Port) -> Non
 async def test_nothing_is_served_before_the_node_is_ready(port: Port) -> None:
     port.edge.services.lifecycle.wait("starting")
     raw = await port.raw()
-    await raw.say(messages.Recall(1, "x"), messages.Recall(2, "", bytes(1024), 3, True))
+    await raw.say(call(1, "recall", query="x"), call(2, "recall", query="x", fast=True))
     codes = {getattr(await raw.hear(), "code", None) for _ in range(2)}
     assert codes == {"unavailable"}
 

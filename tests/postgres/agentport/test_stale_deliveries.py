@@ -27,12 +27,6 @@ BUSY_S = 2 * MAX_WAIT_S
 NextText = Callable[[], Awaitable[str]]
 
 
-@pytest.fixture(params=[messages.VERSION, messages.REWIND_VERSION - 1])
-def protocol(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Client and node speak the current protocol, or the last one without `Rewind`."""
-    monkeypatch.setattr(messages, "VERSION", request.param)
-
-
 @asynccontextmanager
 async def in_this_loop(port: Port) -> AsyncIterator[NextText]:
     async with port.client("bob") as client, client.watch(after=0) as deliveries:
@@ -53,7 +47,7 @@ async def in_a_thread(port: Port) -> AsyncIterator[NextText]:
 @pytest.mark.parametrize("watch", [in_this_loop, in_a_thread])
 @pytest.mark.parametrize("removal", ["delete", "forget", "erase"])
 async def test_a_busy_consumer_gets_what_is_left_once_and_in_order(
-    port: Port, protocol: None, watch, removal: str
+    port: Port, watch, removal: str
 ) -> None:
     world = port.edge.world
     project, (ada, carl, _) = await sailors(world, "ada", "carl", "bob")
@@ -77,7 +71,7 @@ async def test_a_busy_consumer_gets_what_is_left_once_and_in_order(
 
 @pytest.mark.parametrize("is_waiting", [False, True])
 async def test_what_arrives_while_the_event_loop_is_blocked_is_read_again(
-    port: Port, protocol: None, is_waiting: bool
+    port: Port, is_waiting: bool
 ) -> None:
     await sailors(port.edge.world, "ada", "bob")
     got = []
@@ -109,7 +103,7 @@ async def test_what_arrives_while_the_event_loop_is_blocked_is_read_again(
     assert got == [f"{SEA} kept"]
 
 
-async def test_a_slow_consumer_that_polls_gets_every_delivery(port: Port, protocol: None) -> None:
+async def test_a_slow_consumer_that_polls_gets_every_delivery(port: Port) -> None:
     world = port.edge.world
     project, (ada, _) = await sailors(world, "ada", "bob")
     texts = [(await announce(world, ada, project, f"{SEA} {n}")).content for n in range(3)]
@@ -154,8 +148,8 @@ async def test_a_rewind_replaces_the_credit_and_stays_within_what_was_sent(port:
     _, _, first, second, third = [await raw.hear() for _ in range(5)]
     await raw.say(messages.Rewind(1, first.seq, 1))
     assert [await raw.hear(), await raw.hear()] == [messages.Rewound(1), second]
-    await raw.say(messages.Rewind(9, 0, 1), messages.Ping(2))
-    assert await raw.hear() == messages.Pong(2)
+    await raw.say(messages.Rewind(9, 0, 1), messages.ping(2))
+    assert await raw.hears_the_answer_to(2)
     await raw.say(messages.Rewind(1, third.seq + 1, 1))
     refusal = await raw.hear()
     assert (type(refusal), refusal.id) == (messages.Failed, 1)

@@ -16,7 +16,7 @@ from node.memory.delivery import feed as delivery_feed
 from node.memory.delivery.feed import PAGE, Feed, follow
 from storage.identity.keyring import fingerprint_of
 from tests.support.memory import world as world
-from tests.support.port import Port, Raw, port
+from tests.support.port import Port, Raw, content_of, port
 from tests.support.services import Edge, edge, served
 from tests.support.watching import SEA, announce, happened, lines, sailors
 
@@ -101,7 +101,7 @@ async def test_what_was_not_dealt_with_before_a_break_comes_again_and_nothing_el
         await announce(world, ada, project, text)
 
     async def heard(raw: Raw, after: int, count: int) -> list[messages.Delivery]:
-        await raw.say(messages.Hello(1, "bob"), messages.Watch(1, after, 4))
+        await raw.say(messages.Hello(messages.VERSION, "bob"), messages.Watch(1, after, 4))
         replies = [await raw.hear() for _ in range(count + 2)]
         return [one for one in replies if isinstance(one, messages.Delivery)]
 
@@ -111,7 +111,7 @@ async def test_what_was_not_dealt_with_before_a_break_comes_again_and_nothing_el
     assert await first.hear() is None
     await port.start()
     again = await heard(await port.raw(hello=False), four[1].seq, 4)
-    assert [one.memory.content for one in again] == texts[2:]
+    assert [content_of(one) for one in again] == texts[2:]
     assert again[:2] == four[2:]
 
 

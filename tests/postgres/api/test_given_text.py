@@ -58,7 +58,7 @@ async def test_the_first_text_stays_when_an_equal_one_is_given(edge: Edge) -> No
     first = await remember(edge, TEXT)
     again = await remember(edge, FLAT)
     assert (again["id"], again["deduped"], again["content"]) == (first["id"], True, TEXT)
-    assert "merged" not in again
+    assert again["merged"] == []
 
 
 async def test_another_form_from_the_same_source_replaces_the_text(edge: Edge) -> None:

@@ -8,16 +8,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final, get_args
+from typing import Any, Final
 
 import pytest
 
-from mnemesh.client.wire import messages, values
+from mnemesh.client.wire import messages
 from node.a2a.skills import SKILLS
 from node.access.authority import Credential, authorize
 from node.access.refusals import AccessDenied
 from node.agentport import listener
-from node.agentport.message_table import MESSAGES
 from node.api.table import OPERATIONS
 from node.http.openapi import ALL_ROUTES
 from node.http.routes import ServedRoute
@@ -249,36 +248,6 @@ retention_recover     yes   403     403      403      403   403     403    401  
 audit_graph           yes   403     403      403      403   403     403    401     401     401
 """
 
-EXAMPLES: Final[dict[type[messages.Message], messages.Message]] = {
-    messages.Remember: messages.Remember(1, values.MemoryDraft("")),
-    messages.RememberBatch: messages.RememberBatch(1, (values.MemoryDraft(""),)),
-    messages.RememberMessages: messages.RememberMessages(
-        1, values.MemoryDraft(""), (values.ChatMessage("user"),)
-    ),
-    messages.Recall: messages.Recall(1, "x"),
-    messages.Get: messages.Get(1, bytes(16)),
-    messages.Forget: messages.Forget(1, (bytes(16),)),
-    messages.History: messages.History(1, bytes(16)),
-    messages.Ping: messages.Ping(1),
-    messages.Watch: messages.Watch(1),
-    messages.WatchFor: messages.WatchFor(1, everything=True),
-    messages.WatchWithRemovals: messages.WatchWithRemovals(1, everything=True),
-    messages.Modify: messages.Modify(1, bytes(16), values.MemoryChanges(pinned=True)),
-    messages.List: messages.List(1),
-    messages.Delete: messages.Delete(1, (bytes(16),)),
-    messages.Recover: messages.Recover(1, bytes(16)),
-    messages.GetMany: messages.GetMany(1, (bytes(16),)),
-    messages.PutItems: messages.PutItems(1, (values.ItemDraft(("a",), "k", ""),)),
-    messages.GetItems: messages.GetItems(1, (values.ItemKey(("a",), "k"),)),
-    messages.DeleteItems: messages.DeleteItems(1, (values.ItemKey(("a",), "k"),)),
-    messages.SearchItems: messages.SearchItems(1),
-    messages.ListNamespaces: messages.ListNamespaces(1),
-    messages.PutSharedItems: messages.PutSharedItems(1, (values.ItemDraft(("a",), "k", ""),)),
-    messages.GetSharedItems: messages.GetSharedItems(1, (values.ItemKey(("a",), "k"),)),
-    messages.DeleteSharedItems: messages.DeleteSharedItems(1, (values.ItemKey(("a",), "k"),)),
-    messages.SearchSharedItems: messages.SearchSharedItems(1),
-    messages.ListSharedNamespaces: messages.ListSharedNamespaces(1),
-}
 OF_TOOLS: Final = {
     "remember": "remember",
     "remember_many": "remember_batch",
@@ -304,8 +273,6 @@ ARGUMENTS: Final = {
     "propose_fact": FACT,
 }
 """Those without which a tool calls no operation."""
-OF_THE_CONNECTION: Final = {messages.Hello, messages.Cancel, messages.Credit, messages.Rewind}
-"""Messages without an operation; a hello is judged as `connect`."""
 
 
 def policy() -> dict[str, dict[str, str]]:
@@ -335,12 +302,6 @@ def test_the_policy_covers_every_operation_and_every_operation_has_an_entry() ->
     assert set(policy()) == names
     without_route = {name for name, each in OPERATIONS.items() if each.route is None}
     assert without_route == {"connect", *OF_TASKS.values()}
-
-
-def test_every_message_has_an_operation_or_is_of_the_connection() -> None:
-    envelopes = {messages.Invoke, *get_args(messages.Envelope)}
-    assert set(MESSAGES) | OF_THE_CONNECTION | envelopes == set(get_args(messages.Request))
-    assert set(EXAMPLES) == set(MESSAGES)
 
 
 async def test_every_route_answers_by_the_policy(edge: Edge) -> None:
@@ -405,35 +366,26 @@ async def test_every_skill_and_task_for_other_agents_is_answered_by_the_policy(e
         assert found == {name: wanted[name][kind] for name in found}, kind
 
 
-async def test_every_message_is_answered_by_the_policy(
+async def test_a_hello_and_a_watch_are_answered_by_the_policy(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(listener, "_same_user", lambda connection: False)
     await team(port.edge)
     wanted = policy()
+    codes = {"unauthenticated": "401", "forbidden": "403"}
     for kind in CREDENTIALS:
-        token = token_of(port.edge, kind)
-        found: dict[str, str] = {}
-        for message, example in EXAMPLES.items():
-            raw = await port.raw(hello=False)
-            await raw.say(messages.Hello(messages.VERSION, "alice", token))
+        raw = await port.raw(hello=False)
+        await raw.say(messages.Hello(messages.VERSION, "alice", token_of(port.edge, kind)))
+        reply = await raw.hear()
+        assert codes.get(getattr(reply, "code", ""), "yes") == wanted["connect"][kind], kind
+        if isinstance(reply, messages.Welcome):
+            await raw.say(messages.Watch(1))
             reply = await raw.hear()
-            if isinstance(reply, messages.Welcome):
-                await raw.say(example)  # type: ignore[arg-type]
-                reply = await raw.hear()
-            code = reply.code if isinstance(reply, messages.Failed) else ""
-            answers = {"unauthenticated": "401", "forbidden": "403"}
-            found[message.__name__] = answers.get(code, "yes")
-            await raw.stream.aclose()
-        assert found == {
-            message.__name__: wanted["connect"][kind]
-            if wanted["connect"][kind] != "yes"
-            else wanted[row.operation.name][kind]
-            for message, row in MESSAGES.items()
-        }, kind
+            assert codes.get(getattr(reply, "code", ""), "yes") == wanted["watch"][kind], kind
+        await raw.stream.aclose()
 
 
-async def test_every_generic_call_is_answered_by_the_policy(
+async def test_every_call_on_the_agent_port_is_answered_by_the_policy(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(listener, "_same_user", lambda connection: False)

@@ -174,17 +174,17 @@ PATHS: Final[dict[str, Path]] = {
     "http watch, events": Path(WATCH, lambda a: followed_over_http(a, **EVENTS), handed=True),
     "port watch": Path("Watch", by_port(lambda c, a: followed_over_port(c, a.last)), handed=True),
     "port watch, everything": Path(
-        "WatchFor",
+        "Watch",
         by_port(lambda c, a: followed_over_port(c, a.last, everything=True)),
         handed=True,
     ),
     "port watch, by subject": Path(
-        "WatchFor",
+        "Watch",
         by_port(lambda c, a: followed_over_port(c, a.last, about=[TEXT, LAST])),
         handed=True,
     ),
     "port watch, with removals": Path(
-        "WatchWithRemovals",
+        "Watch",
         by_port(lambda c, a: followed_over_port(c, a.last, everything=True, removals=True)),
         handed=True,
     ),
@@ -242,28 +242,28 @@ PATHS: Final[dict[str, Path]] = {
     ),
     "tool get": Path("POST /mcp", lambda a: a.tool("get_memory", id=a.memory_id)),
     "tool list": Path("POST /mcp", lambda a: a.tool("list_memories")),
-    "port recall": Path("Recall", by_port(lambda c, a: c.recall(TEXT))),
-    "port recall, fast": Path("Recall", by_port(lambda c, a: c.recall(TEXT, fast=True))),
+    "port recall": Path("Invoke", by_port(lambda c, a: c.recall(TEXT))),
+    "port recall, fast": Path("Invoke", by_port(lambda c, a: c.recall(TEXT, fast=True))),
     "port recall, fast, by vector": Path(
-        "Recall", by_port(lambda c, a: c.recall(vector=a.vector, fast=True))
+        "Invoke", by_port(lambda c, a: c.recall(vector=a.vector, fast=True))
     ),
     "port recall, fast, filtered": Path(
-        "Recall",
+        "Invoke",
         by_port(lambda c, a: c.recall(TEXT, fast=True, filters=filters(type="fact"))),
     ),
     "port recall, superseded too": Path(
-        "Recall", by_port(lambda c, a: c.recall(TEXT, superseded=True)), superseded=True
+        "Invoke", by_port(lambda c, a: c.recall(TEXT, superseded=True)), superseded=True
     ),
-    "port list": Path("List", by_port(lambda c, a: c.list())),
-    "port get": Path("Get", by_port(lambda c, a: c.get(a.memory_id))),
-    "port get, many": Path("GetMany", by_port(lambda c, a: c.get_many([a.memory_id]))),
+    "port list": Path("Invoke", by_port(lambda c, a: c.list())),
+    "port get": Path("Invoke", by_port(lambda c, a: c.get(a.memory_id))),
+    "port get, many": Path("Invoke", by_port(lambda c, a: c.get_many([a.memory_id]))),
     "port history": Path(
-        "History", by_port(lambda c, a: c.history(a.memory_id)), own=True, past=True
+        "Invoke", by_port(lambda c, a: c.history(a.memory_id)), own=True, past=True
     ),
 }
 
 TELLING_NOTHING: Final = {
-    "Hello", "Cancel", "Credit", "Rewind", "Ping", "Forget", "Delete",
+    "Hello", "Cancel", "Credit", "Rewind",
     "GET /", "GET /health", "GET /ready", "GET /metrics", "GET /api/auth/whoami", "GET /api/status",
     "GET /openapi.json", "GET /docs", "GET /api/node", "GET /api/members", "POST /api/reload",
     "POST /api/auth/token", "GET /api/auth/tokens", "DELETE /api/auth/tokens/{id}",
@@ -303,7 +303,6 @@ TELLING_NOTHING: Final = {
 }  # fmt: skip
 """Routes and messages whose answers hold no memory."""
 TELLING_THE_WRITER: Final = {
-    "Remember", "RememberBatch", "RememberMessages", "Modify", "Recover",
     "POST /api/memory/remember", "POST /api/memory/remember/batch", "POST /api/memory/import",
     "POST /api/memory/recover", "POST /api/memory/modify",
 }  # fmt: skip
@@ -315,11 +314,8 @@ TELLING_ITS_AGENT: Final = {
 """Those that answer for one agent, with tests of their own: `test_pipeline.py`,
 `test_memory_map.py` and `test_telemetry.py`."""
 TELLING_ITEMS: Final = {
-    "PutItems", "GetItems", "SearchItems", "DeleteItems", "ListNamespaces",
-    "PutSharedItems", "GetSharedItems", "SearchSharedItems", "DeleteSharedItems",
-    "ListSharedNamespaces",
-    *(f"{route.method} {route.path}" for route in ALL_ROUTES if "/api/items" in route.path),
-}  # fmt: skip
+    f"{route.method} {route.path}" for route in ALL_ROUTES if "/api/items" in route.path
+}
 """Those that answer with the caller's own items, or shared ones: see `test_shared_items.py`."""
 TELLING_A_GRAPH: Final = {
     f"{route.method} {route.path}"
@@ -348,8 +344,6 @@ who looks for what the node has about a person."""
 def test_every_route_and_message_is_judged() -> None:
     there = {f"{route.method} {route.path}" for route in ALL_ROUTES} | {"POST /mcp"}
     there |= {message.__name__ for message in get_args(messages.Request)}
-    there.remove("Invoke")  # it answers as the route of its operation does
-    there -= {"ForAgent", "ForUsers", "Timed"}  # they answer as the message in them does
     judged = {path.covers for path in PATHS.values()}
     judged |= TELLING_NOTHING | TELLING_THE_WRITER | TELLING_ITS_AGENT | TELLING_ITEMS
     judged |= TELLING_ALL | TELLING_A_GRAPH

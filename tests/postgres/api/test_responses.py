@@ -19,9 +19,8 @@ import msgspec
 import pytest
 from jsonschema import Draft202012Validator
 
-from mnemesh.client.blocking_operations import BlockingApi
 from mnemesh.client.invocation import NDJSON, read_result
-from mnemesh.client.operations import Api
+from mnemesh.generated.operations import Api, BlockingApi
 from tests.support.api_tour import take_tour
 from tests.support.services import Edge, edge
 

@@ -1,8 +1,8 @@
-"""Which agents, projects and memories a credential reaches, on every route, message and tool.
+"""Which agents, projects and memories a credential reaches, on every route and tool.
 
 Alice and amy are agents of the project red, bob of blue. For each way in which a request can name
-an agent, a project, a memory or a part of a knowledge graph a table has the answers; a route,
-message or tool that names something in no known way fails. What a credential does not reach looks
+an agent, a project, a memory or a part of a knowledge graph a table has the answers; a route
+or tool that names something in no known way fails. What a credential does not reach looks
 the same whether it exists or not, in status and text.
 """
 
@@ -12,21 +12,18 @@ import json
 import re
 from collections import defaultdict
 from collections.abc import Mapping
-from functools import partial
 from typing import Any, Final
 
 import pytest
 
-from mnemesh.client.wire import messages, values
 from node.agentport import listener
-from node.agentport.message_table import MESSAGES
 from node.api.route import NDJSON
 from node.http.openapi import ALL_ROUTES
 from node.http.routes import ServedRoute
 from node.mcp.catalog import TOOLS
 from tests.support.credentials import CODES, CREDENTIALS, MEMORIES, answers, harbour, memories, say
 from tests.support.mcp_calls import tool
-from tests.support.port import Port, port
+from tests.support.port import Port, call, port
 from tests.support.services import Edge, edge
 
 __all__ = ["edge", "port"]
@@ -371,47 +368,13 @@ async def ask(edge: Edge, route: ServedRoute, who: str, field: str, target: str)
     return answer.status_code, answer.text
 
 
-BY_MESSAGE: Final[dict[type[messages.Message], str]] = {
-    messages.Remember: DESTINATIONS,
-    messages.RememberBatch: DESTINATIONS,
-    messages.RememberMessages: DESTINATIONS,
-    messages.Recall: PROJECTS,
-    messages.Get: MEMORIES,
-    messages.GetMany: MEMORIES,
-    messages.Delete: MEMORIES,
-    messages.Recover: MEMORIES,
-    messages.Forget: MEMORIES,
-    messages.History: MEMORIES,
-    messages.Modify: MEMORIES,
-    messages.List: PROJECTS,
-}
-WITHOUT_NAMES: Final = {
-    *(messages.Ping, messages.Watch, messages.WatchFor, messages.WatchWithRemovals),
-    *(messages.PutItems, messages.GetItems),
-    *(messages.DeleteItems, messages.SearchItems, messages.ListNamespaces),
-    *(messages.PutSharedItems, messages.GetSharedItems, messages.DeleteSharedItems),
-    *(messages.SearchSharedItems, messages.ListSharedNamespaces),
-}
-"""Items are those of the connection's agent."""
-
-
-def message(kind: type[messages.Message], target: str) -> messages.Message:
-    if kind is messages.Remember:
-        return messages.Remember(1, values.MemoryDraft("x", project=target))
-    if kind is messages.RememberBatch:
-        return messages.RememberBatch(1, (values.MemoryDraft("x", project=target),))
-    if kind is messages.RememberMessages:
-        said = (values.ChatMessage("user", "x"),)
-        return messages.RememberMessages(1, values.MemoryDraft("", project=target), said)
-    if kind is messages.Recall:
-        return messages.Recall(1, "x", filters=values.RecallFilters(project=(target,)))
-    if kind is messages.List:
-        return messages.List(1, values.RecallFilters(project=(target,)))
-    memory_id = bytes.fromhex(target.replace("-", ""))
-    if kind is messages.Modify:
-        return messages.Modify(1, memory_id, values.MemoryChanges(pinned=True))
-    several = kind in (messages.Forget, messages.Delete, messages.GetMany)
-    return kind(1, (memory_id,) if several else memory_id)  # type: ignore[call-arg]
+ON_THE_PORT: Final = (
+    ("remember", DESTINATIONS, lambda name: {"content": "x", "project_id": name}),
+    ("recall", PROJECTS, lambda name: {"query": "x", "project_id": name}),
+    ("recall", AGENTS, lambda name: {"query": "x", "agent": [name]}),
+    ("get", MEMORIES, lambda name: {"id": name}),
+)
+"""The port runs the same operations as HTTP, so one for each kind of target is enough."""
 
 
 @pytest.mark.slow
@@ -419,26 +382,17 @@ async def test_the_agent_port_judges_targets_as_http_does(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(listener, "_same_user", lambda connection: False)
-    assert set(BY_MESSAGE) | WITHOUT_NAMES == set(MESSAGES)
-    edge = port.edge
-    await harbour(edge)
+    await harbour(port.edge)
     hellos = {(who, target): await say(port, who, target) for who, target in answers(AGENTS)}
     check(AGENTS, hellos, "hello")
-    for kind, table in BY_MESSAGE.items():
-        ids = await memories(edge, kind.__name__) if table is MEMORIES else {}
-        found = {
-            (who, target): await say(
-                port, who, CREDENTIALS[who][1], message(kind, ids.get(target, target))
-            )
-            for who, target in answers(table)
-        }
-        check(table, found, kind)
-    for asking in (partial(messages.Recall, 1, "x"), partial(messages.List, 1)):
+    ids = await memories(port.edge, "tea")
+    for operation, table, fields_for in ON_THE_PORT:
         found = {}
-        for who, target in answers(AGENTS):
-            request = asking(filters=values.RecallFilters(agent=(target,)))
+        for who, target in answers(table):
+            name = ids.get(target, target) if table is MEMORIES else target
+            request = call(1, operation, **fields_for(name))
             found[who, target] = await say(port, who, CREDENTIALS[who][1], request)
-        check(AGENTS, found, asking)
+        check(table, found, operation)
 
 
 BY_TOOL: Final[dict[str, tuple[dict[str, Any], dict[str, str]]]] = {

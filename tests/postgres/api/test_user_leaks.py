@@ -1,17 +1,14 @@
 """Every operation at every interface, with another user's id, token and memory ids.
 
-The requests are generated from the tables of operations, messages, tools, skills and commands, so
+The requests are generated from the tables of operations, tools, skills and commands, so
 new ones are covered as they are added. One with a required field that `seed` has no value for
 fails here, as does one that acts as an agent without a `user_id`.
 """
 
 from __future__ import annotations
 
-import json
 import re
-import uuid
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Any, Final
 
 import click
@@ -21,20 +18,18 @@ import pytest
 import trio
 from click.testing import CliRunner
 
-from mnemesh.client.wire import messages, values
-from mnemesh.client.wire.codec import HEADER, encode
+from mnemesh.client.wire import messages
 from node.a2a.skills import SKILLS
 from node.access.tokens import Permission
-from node.agentport.message_table import MESSAGES
 from node.api.operation import Operation
 from node.api.table import OPERATIONS
 from node.cli.main import cli
 from node.mcp.catalog import TOOLS
 from tests.support.a2a_calls import refused_for, rpc, task
 from tests.support.mcp_calls import tool
-from tests.support.port import Port, Raw, port
+from tests.support.port import Port, Raw, call, port
 from tests.support.services import Edge, edge, served
-from tests.support.users import OTHER, OWNER, SECRET, Seeded, over_http, rows_of_owner, seed
+from tests.support.users import OTHER, OWNER, SECRET, over_http, rows_of_owner, seed
 
 __all__ = ["edge", "port", "served"]
 
@@ -162,55 +157,16 @@ async def test_no_operation_leaks_over_http(edge: Edge) -> None:
     assert await rows_of_owner(edge) == before
 
 
-def fast_messages(seeded: Seeded) -> Iterator[messages.Message]:
-    """Every message of the agent port with a reply, for the owner's data."""
-    ids = [uuid.UUID(each).bytes for each in seeded.values["ids"][0]]
-    key = values.ItemKey(("prefs",), "drink")
-    draft = values.MemoryDraft("A copy", source_type="file", source_id="a.md", scope="flat")
-    known: dict[str, list[Any]] = {
-        "id": [1],
-        "memory": ids,
-        "memories": [tuple(ids)],
-        "draft": [draft, values.MemoryDraft("Newer", replaces=(seeded.values["id"][0],))],
-        "drafts": [(draft,)],
-        "messages": [(values.ChatMessage("user", "Hello"),)],
-        "changes": [values.MemoryChanges(add_tags=("touched",))],
-        "items": [(values.ItemDraft(*msgspec.structs.astuple(key), "{}"),)],
-        "keys": [(key,)],
-    }
-    watches = {messages.Watch, messages.WatchFor, messages.WatchWithRemovals}
-    for kind in MESSAGES.keys() - {*watches, messages.Recall}:
-        required = [each.name for each in msgspec.structs.fields(kind) if each.required]
-        for given in replace(seeded, values=known).requests(required, ()):
-            yield kind(**given)
-    (query,) = seeded.values["query"]
-    for options in (
-        {},
-        {"fast": True},
-        {"around": 1},
-        {"filters": values.RecallFilters(who=("Adele",))},
-    ):
-        yield messages.Recall(1, query, **options)
-
-
-async def heard(raw: Raw, message: messages.Message, users: values.Users | None) -> str:
-    """The reply to a message as text, with its ids as UUIDs."""
-    frame = encode(message)  # type: ignore[arg-type]
-    await raw.say(frame if users is None else messages.ForUsers(users, frame[HEADER:]))
-    parts = []
+async def heard(raw: Raw, request: messages.Invoke, users: messages.Users | None) -> str:
+    """The reply to a request as text."""
+    await raw.say(msgspec.structs.replace(request, users=users))
+    body = b""
     while isinstance(reply := await raw.hear(), messages.ResultPart):
-        parts.append(reply.data)
-    assert reply is not None
-    assert not (isinstance(reply, messages.Failed) and reply.code == "internal"), message
-    return as_text([parts, reply])
-
-
-def as_text(value: Any) -> str:
-    if isinstance(value, bytes):
-        return str(uuid.UUID(bytes=value)) if len(value) == 16 else value.decode(errors="replace")
-    if isinstance(value, msgspec.Struct):
-        value = msgspec.structs.astuple(value)
-    return " ".join(map(as_text, value)) if isinstance(value, tuple | list) else str(value)
+        body += reply.data
+    if isinstance(reply, messages.Failed):
+        assert reply.code != "internal", request
+        return f"{reply.code}: {reply.text}"
+    return (body + reply.data).decode(errors="replace")
 
 
 @pytest.mark.slow
@@ -220,21 +176,14 @@ async def test_no_message_leaks_on_the_agent_port(port: Port) -> None:
     local, bound = await port.raw(), await port.raw(hello=False)
     await bound.say(messages.Hello(messages.VERSION, token=await token_of(edge, user_id=OTHER)))
     assert isinstance(await bound.hear(), messages.Welcome)
-    assert SECRET in await heard(local, messages.List(1), values.Users(OWNER))
+    assert SECRET in await heard(local, call(1, "list"), messages.Users(OWNER))
     before = await rows_of_owner(edge)
-    invoked = [
-        messages.Invoke(1, each.name, json.dumps(given).encode())
-        for each in FOR_USERS
-        for given in seeded.inputs(each)
-    ]
-    fast = [*fast_messages(seeded)]
-    callers = ((local, values.Users(OTHER)), (local, values.Users(is_general=True)), (bound, None))
-    for message in (*fast, *invoked):
-        for raw, users in callers[:1] if message in invoked else callers:
-            reply = await heard(raw, message, users)
-            assert not seeded.leaks(as_text(message), reply), (message, users, reply)
-        for users in (values.Users(OWNER), values.Users(all_users=True)):
-            assert "forbidden" in await heard(bound, message, users), message
+    requests = [call(1, each.name, **given) for each in FOR_USERS for given in seeded.inputs(each)]
+    for request in requests:
+        for raw, users in ((local, messages.Users(OTHER)), (bound, None)):
+            reply = await heard(raw, request, users)
+            assert not seeded.leaks(request.input.decode(), reply), (request, users, reply)
+        assert "forbidden" in await heard(bound, request, messages.Users(OWNER)), request
     assert await rows_of_owner(edge) == before
 
 

@@ -70,7 +70,6 @@ async def test_errors_name_their_cause(port: Port) -> None:
             "importance": math.nan,
             "created_at": datetime(2024, 1, 1),
             "metadata": {"a": object()},
-            "who": "\ud800",
         }.items():
             with pytest.raises(mnemesh.InvalidArgument, match=f"^{name}: "):
                 await client.api.remember(content="Ann sails", **{name: value})
@@ -107,12 +106,10 @@ async def test_after_a_broken_connection_only_reads_are_repeated(
                 for request in map(read_request, frames.feed(data)):
                     await node.say(request)
                     reply = await node.hear()
-                    is_timed = isinstance(request, messages.Timed)
-                    inner = read_request(request.request) if is_timed else request
-                    if isinstance(inner, messages.Invoke):
-                        received.append(inner.operation)
-                        if received.count(inner.operation) == 1:
-                            await Raw(stream).say(messages.ResultPart(inner.id, b'{"half'))
+                    if isinstance(request, messages.Invoke):
+                        received.append(request.operation)
+                        if received.count(request.operation) == 1:
+                            await Raw(stream).say(messages.ResultPart(request.id, b'{"half'))
                             return
                     await Raw(stream).say(reply)
 

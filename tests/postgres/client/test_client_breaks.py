@@ -31,7 +31,11 @@ __all__ = ["edge", "port"]
 
 pytestmark = pytest.mark.slow
 
-WELCOME = messages.Welcome(messages.VERSION, bytes(16), "bob", "model", 2, 0)
+WELCOME = messages.Welcome(messages.VERSION, bytes(16), "bob", "model", 2, 0, 0)
+
+
+def pong(number: int) -> messages.Result:
+    return messages.Result(number, "application/json", b"{}")
 
 
 @asynccontextmanager
@@ -91,16 +95,11 @@ async def test_a_node_that_turns_everybody_away_is_given_up_after_the_timeout(
                     pass
 
 
-async def test_a_node_that_cannot_read_a_valid_request_must_be_upgraded(tmp_path: Path) -> None:
-    async def answer(stream: trio.SocketStream) -> None:
-        async with stream:
-            for reply in (WELCOME, messages.Failed(0, "malformed", "not valid")):
-                await stream.receive_some(4096)
-                await stream.send_all(encode(reply))
-
+async def test_a_node_of_an_earlier_release_must_be_upgraded(tmp_path: Path) -> None:
+    refusal = messages.Failed(0, "protocol", "the version is not supported")
     with trio.fail_after(60):
-        async with a_socket_where(tmp_path, answer) as place, open_client(place) as client:
-            with pytest.raises(Refused, match="older protocol and must be upgraded"):
+        async with a_node_that(tmp_path, refusal) as place, open_client(place) as client:
+            with pytest.raises(Refused, match="upgrade the node"):
                 await client.remember("tea")
 
 
@@ -134,8 +133,8 @@ async def test_a_connection_that_breaks_under_a_long_request_is_made_again(
                 await trio.sleep(2 * patience_s)
                 return
             asked = heard[1]
-            assert isinstance(asked, messages.Ping)
-            await stream.send_all(encode(messages.Pong(asked.id)))
+            assert asked == messages.ping(asked.id)
+            await stream.send_all(encode(pong(asked.id)))
             await trio.sleep_forever()
 
     with trio.fail_after(60):
@@ -386,7 +385,7 @@ async def test_a_blocking_call_is_sent_again_only_if_that_is_safe(
             await stream.send_all(encode(WELCOME))
             number = read_request(FrameBuffer().feed(await stream.receive_some())[0]).id
             if stream is not connections[0]:
-                await stream.send_all(encode(messages.Pong(number)))
+                await stream.send_all(encode(pong(number)))
             elif fault == "closes":
                 return
             elif fault == "is starting":
@@ -414,7 +413,7 @@ async def test_a_waiting_thread_holds_up_no_other_and_ends_with_the_client(tmp_p
             await stream.send_all(encode(WELCOME))
             request = read_request(FrameBuffer().feed(await stream.receive_some())[0])
             if waiting.is_set():
-                await stream.send_all(encode(messages.Pong(request.id)))
+                await stream.send_all(encode(pong(request.id)))
             waiting.set()
             await trio.sleep_forever()
 

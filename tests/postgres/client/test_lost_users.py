@@ -15,7 +15,7 @@ from mnemesh import AsyncClient, BlockingClient, Conversation, InvalidArgument, 
 from mnemesh.adapters.langgraph import MnemeshStore
 from mnemesh.client.conversations import default_user, running_for, storing_key, storing_user
 from mnemesh.client.invocation import NEEDS_NO_USER
-from mnemesh.generated.blocking_operations import BlockingApi
+from mnemesh.generated.operations import BlockingApi
 from tests.support.port import Port, port
 from tests.support.services import edge
 
@@ -193,7 +193,7 @@ async def test_the_reads_of_a_closed_block_are_refused(port: Port) -> None:
             lambda: client.api.export_memories(all_users=False),
             client.api.list_sessions,
             lambda: client.api.forget(query="I take lithium"),
-            lambda: client._call(_users_of_watch),
+            client.watch,
         ):
             with pytest.raises(UserRequired, match="outside the `conversation` block"):
                 call()
@@ -207,10 +207,6 @@ async def test_the_reads_of_a_closed_block_are_refused(port: Port) -> None:
         context_of_closed_block().run(read, client)
 
     await with_client(port, work)
-
-
-async def _users_of_watch(client):
-    return client._watching_users()
 
 
 async def test_work_that_outlives_its_block_is_stored_for_the_user(port: Port) -> None:

@@ -14,7 +14,7 @@ from node.access.authority import TRUSTED_LOCAL
 from node.agents.operations.deliveries import ExplainInput, explain_delivery
 from node.api.operation import Call
 from node.memory.delivery.feed import Feed, follow
-from node.memory.delivery.subscriptions import Wish
+from node.memory.delivery.subscriptions import WatchTerms
 from node.memory.modify import Changes, modify
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory, ProjectId, ReadPolicy, Visibility
@@ -42,8 +42,8 @@ class Pair(NamedTuple):
 
         await until(are_there, "the copies", 30)
 
-    async def watch(self, after: int | None, **wish) -> Feed:
-        feed = await follow(self.member.context, lambda: self.gardener, after, Wish(**wish))
+    async def watch(self, after: int | None, **terms) -> Feed:
+        feed = await follow(self.member.context, lambda: self.gardener, after, WatchTerms(**terms))
         await self.member.mesh.profile_exchange.publish()
         return feed
 

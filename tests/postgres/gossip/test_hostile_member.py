@@ -338,8 +338,8 @@ def _before_card(member: HostileMember) -> bytes:
 
 async def _store(member: HostileMember, peer: MeshNode, **changes: Any) -> None:
     """Store a diff of the liar on a peer, whatever the peer's interests are."""
-    copy = await member.copy(member.key, **changes)
-    diff = inbound.verify_copy(peer.mesh.replica, copy.body, copy.sig, member.node.id)
+    body, sig = await member.signed_diff(member.key, **changes)
+    diff = inbound.verify_copy(peer.mesh.replica, body, sig, member.node.id)
 
     async def store(tx: Tx) -> None:
         await inbound.lock_and_check(tx, peer.mesh.replica, diff)

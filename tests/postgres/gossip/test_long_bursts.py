@@ -37,7 +37,7 @@ async def test_pulls_leave_a_burst_to_its_walk_until_it_stalls(town, monkeypatch
         return await b.live() >= set(ids)
 
     async def has_begun():
-        return await holds(first) and b.mesh.walks.bursts.will_bring(first[0], diff_lists.MAX_HLC)
+        return await holds(first) and b.mesh.walks.bursts.will_bring(first[0], 2**63 - 1)
 
     await until(has_begun, "the burst begins")
     monkeypatch.setattr(copy_sender.CopySender, "_write", do_nothing)

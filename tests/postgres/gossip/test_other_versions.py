@@ -49,7 +49,7 @@ async def test_what_each_side_did_meanwhile_reaches_the_other_after_the_upgrade(
     buyer = await (await team_on(office)).agent("buyer")
     hers = await planner.remember("Ann takes insulin", user_id=ANN, visibility="global")
     wrong = await buyer.remember("Lumo delivers in a week")
-    await until(lambda: lab.has(wrong.id), "the copy")
+    await until(lambda: lab.has(wrong.memory.raw_id), "the copy")
     await restart_as(office, proto=PROTOCOL_VERSION - 1, release="0.9.0")
     await refused_by(lab, office)
 
@@ -63,8 +63,12 @@ async def test_what_each_side_did_meanwhile_reaches_the_other_after_the_upgrade(
 
     async def has_caught_up() -> bool:
         is_closed = (await planner.api.get_erasure(erasure.erasure_id)).state == "closed"
-        return is_closed and await lab.has(right.id) and not await lab.has(wrong.id)
+        return (
+            is_closed
+            and await lab.has(right.memory.raw_id)
+            and not await lab.has(wrong.memory.raw_id)
+        )
 
     await until(has_caught_up, "the catching up")
-    assert not await office.has(hers.id)
+    assert not await office.has(hers.memory.raw_id)
     assert [*link_problems(lab.services)] == []

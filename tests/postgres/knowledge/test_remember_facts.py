@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from mnemesh.client.wire.values import Constraint
+from mnemesh.client.values import Constraint
 from node.access import tokens
 from node.access.tokens import Permission
 from node.knowledge import navigation

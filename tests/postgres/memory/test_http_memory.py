@@ -34,7 +34,7 @@ async def test_what_was_remembered_is_recalled_first(edge: Edge) -> None:
 async def test_remember_answers_with_the_row(edge: Edge) -> None:
     row = await remember(edge, "Ünïcode  CAFÉ.", tags=["a", "b"], importance=0.25, who="eve")
     assert row["content"] == "Ünïcode  CAFÉ."
-    assert row["tags"] == "a,b"
+    assert row["tags"] == ["a", "b"]
     assert (row["importance"], row["who"], row["agent_id"]) == (0.25, "eve", "default")
     assert row["deduped"] is False
     assert row["created_at"] == "2026-08-01T12:00:00.000Z"
@@ -43,17 +43,7 @@ async def test_remember_answers_with_the_row(edge: Edge) -> None:
 async def test_the_same_text_twice_is_one_memory(edge: Edge) -> None:
     first = await remember(edge, "T")
     again = await remember(edge, "T")
-    assert again == {
-        "version": first["version"],
-        "id": first["id"],
-        "type": "fact",
-        "tags": "",
-        "pinned": False,
-        "importance": 0.5,
-        "content": "T",
-        "embedded": True,
-        "deduped": True,
-    }
+    assert again == first | {"deduped": True, "merged": [], "seen_count": 2}
     row = (await edge.get(f"/api/memory/{first['id']}")).json()
     assert row["seen_count"] == 2
 
@@ -67,7 +57,7 @@ async def test_two_agents_storing_one_text_have_two_memories(edge: Edge) -> None
     assert second["deduped"] is False
 
 
-@pytest.mark.parametrize("ttl", ["soon", 0, -1, 1.5, True, [1]])
+@pytest.mark.parametrize("ttl", ["soon", 0, -1, True, [1]])
 @pytest.mark.slow
 async def test_a_ttl_that_is_none_stores_nothing(edge: Edge, ttl: Any) -> None:
     answer = await edge.post("/api/memory/remember", {"content": "x", "ttl_seconds": ttl})

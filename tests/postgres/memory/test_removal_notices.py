@@ -15,7 +15,7 @@ from node.memory import forget as ending
 from node.memory.delivery import feed as feeds
 from node.memory.delivery import watched as watching
 from node.memory.delivery.feed import PAGE, RemovedMemory, follow
-from node.memory.delivery.subscriptions import UnknownSequence, Wish
+from node.memory.delivery.subscriptions import UnknownSequence, WatchTerms
 from node.memory.modify import Changes, modify
 from node.privacy import restriction
 from storage.filters import Filters
@@ -36,7 +36,7 @@ __all__ = ["edge", "port", "served", "world"]
 pytestmark = pytest.mark.slow
 
 URGENT = Filters(tags=frozenset(["urgent"]))
-MIRROR = Wish(filters=URGENT, removals=True)
+MIRROR = WatchTerms(filters=URGENT, removals=True)
 
 
 class Team:
@@ -53,13 +53,13 @@ class Team:
         options = {"tags": ("urgent",), "project_id": self.project} | options
         return await self.world.store(by or self.ada, text, **options)
 
-    async def watch(self, wish=MIRROR, after=0, user=None):
+    async def watch(self, terms=MIRROR, after=0, user=None):
         def bob():
             return replace(
                 self.world.context.agents.get(self.bob.id), users=UserView(user, general=True)
             )
 
-        return await follow(self.world.context, bob, after, wish)
+        return await follow(self.world.context, bob, after, terms)
 
     async def let_bob_read(self, policy):
         await self.world.agent("bob", policy, project_id=self.project)
@@ -144,24 +144,24 @@ async def test_a_resumed_watch_learns_what_happened_before_a_restart(team, hide)
     assert await news(await team.watch(after=0), 0) == []
 
 
-@pytest.mark.parametrize("wish", [None, Wish(filters=URGENT)])
+@pytest.mark.parametrize("terms", [None, WatchTerms(filters=URGENT)])
 @pytest.mark.parametrize("hide", HIDING)
 @pytest.mark.parametrize("is_reopened", [False, True])
 async def test_a_plain_watch_gets_what_it_passed_over_when_that_returns(
-    team, wish, hide, is_reopened
+    team, terms, hide, is_reopened
 ):
-    feed = await team.watch(wish)
+    feed = await team.watch(terms)
     bring_back = await hide(team, await team.says(SEA))
     assert await news(feed, 0) == []
     await bring_back()
     if is_reopened:
-        feed = await team.watch(wish, after=feed.after)
+        feed = await team.watch(terms, after=feed.after)
     assert await news(feed, 1) == [SEA]
 
 
 @pytest.mark.parametrize("hide", HIDING)
 async def test_a_plain_watch_gets_no_notice_and_no_repeat(team, hide):
-    feed = await team.watch(Wish(filters=URGENT))
+    feed = await team.watch(WatchTerms(filters=URGENT))
     mirror = await team.watch()
     memory = await team.says(SEA)
     assert await news(feed, 1) == await news(mirror, 1) == [SEA]
@@ -171,29 +171,31 @@ async def test_a_plain_watch_gets_no_notice_and_no_repeat(team, hide):
     assert await news(feed, 0) == []
 
 
-@pytest.mark.parametrize("wish", [Wish(filters=URGENT), MIRROR, Wish((SEA,), removals=True)])
+@pytest.mark.parametrize(
+    "terms", [WatchTerms(filters=URGENT), MIRROR, WatchTerms((SEA,), removals=True)]
+)
 @pytest.mark.parametrize("is_restarted", [False, True])
 async def test_a_subscription_gets_what_was_shared_while_it_could_not_read(
-    team, wish, is_restarted
+    team, terms, is_restarted
 ):
     await team.let_bob_read(ReadPolicy.ISOLATED)
-    feed = await team.watch(wish)
+    feed = await team.watch(terms)
     await team.says(SEA)
     team.world.pass_time(hours=2)
     await team.world.restart()
-    feed = await team.watch(wish, after=max(feed.after, 1))
+    feed = await team.watch(terms, after=max(feed.after, 1))
     assert await news(feed, 0) == []
     if is_restarted:
         await team.world.restart()
     await team.let_bob_read(ReadPolicy.SHARED)
     if is_restarted:
-        feed = await team.watch(wish, after=feed.after)
+        feed = await team.watch(terms, after=feed.after)
     assert await news(feed, 1) == [SEA]
 
 
 async def test_a_subscription_gets_a_memory_whose_earlier_correction_ends(team):
     bring_back = await correct(team, await team.says(SEA))
-    feed = await team.watch(Wish(filters=URGENT))
+    feed = await team.watch(WatchTerms(filters=URGENT))
     assert await news(feed, 0) == []
     await bring_back()
     assert await news(feed, 1) == [SEA]
@@ -239,9 +241,9 @@ async def test_a_mirror_starts_with_memories_of_any_age_or_else_with_new_ones(te
     assert {*await news(await team.watch(after=0), 5)} == everything
 
 
-@pytest.mark.parametrize("wish", [{"about": (SEA,)}, {"by_interests": True}])
-async def test_a_mirror_of_a_subject_follows_its_memories_off_that_subject(team, wish):
-    feed = await team.watch(Wish(removals=True, **wish))
+@pytest.mark.parametrize("terms", [{"about": (SEA,)}, {"by_interests": True}])
+async def test_a_mirror_of_a_subject_follows_its_memories_off_that_subject(team, terms):
+    feed = await team.watch(WatchTerms(removals=True, **terms))
     memory = await team.says(SEA)
     unrelated = await team.says("cooking soup with onions")
     assert await news(feed, 1) == [SEA]
@@ -326,13 +328,13 @@ async def test_the_client_yields_notices(port):
 async def test_http_has_notices_as_lines_and_as_events(served):
     team = await Team.of(served.world)
     memory = await team.says(SEA)
-    wish = {"agent_id": "bob", "tags": "urgent", "removals": "true"}
-    first, delivery = map(json.loads, await lines(served, 2, {}, after=0, **wish))
+    terms = {"agent_id": "bob", "tags": "urgent", "removals": "true"}
+    first, delivery = map(json.loads, await lines(served, 2, {}, after=0, **terms))
     assert first == {"watching": True, "after": 0, "removals": True}
     await ending.forget(team.world.context, team.ada, [memory.id])
     notice = {"seq": delivery["seq"] + 1, "removed": id_text(memory.id)}
-    assert json.loads((await lines(served, 2, {}, after=delivery["seq"], **wish))[1]) == notice
+    assert json.loads((await lines(served, 2, {}, after=delivery["seq"], **terms))[1]) == notice
     resumed = {"accept": "text/event-stream", "last-event-id": str(delivery["seq"])}
-    *_, number, event, data = await lines(served, 5, resumed, **wish)
+    *_, number, event, data = await lines(served, 5, resumed, **terms)
     assert (number, event) == (f"id: {notice['seq']}", "event: removal")
     assert json.loads(data.removeprefix("data: ")) == notice

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from node.memory.delivery.feed import follow
-from node.memory.delivery.subscriptions import UnknownSequence, Wish
+from node.memory.delivery.subscriptions import UnknownSequence, WatchTerms
 from node.memory.modify import Changes, modify
 from storage.model import ReadPolicy
 from storage.postgres.pool import open_database
@@ -21,9 +21,9 @@ from tests.support.watching import SEA, read_all, sailors
 
 pytestmark = pytest.mark.slow
 
-MIRROR = Wish(removals=True)
-WISHES = {"interests": None, "subscription": Wish(), "mirror": MIRROR}
-of_each_kind = pytest.mark.parametrize("wish", WISHES.values(), ids=WISHES)
+MIRROR = WatchTerms(removals=True)
+TERMS = {"interests": None, "subscription": WatchTerms(), "mirror": MIRROR}
+of_each_kind = pytest.mark.parametrize("terms", TERMS.values(), ids=TERMS)
 
 
 class Harbour:
@@ -58,22 +58,22 @@ class Harbour:
             await self.world.store(self.ada, text, project_id=self.project) for text in of(*words)
         ]
 
-    async def watch(self, after, wish, agent=None):
-        return await follow(self.world.context, lambda: agent or self.bob, after, wish)
+    async def watch(self, after, terms, agent=None):
+        return await follow(self.world.context, lambda: agent or self.bob, after, terms)
 
-    async def positions(self, wish, agent=None):
+    async def positions(self, terms, agent=None):
         """Those of a watcher who reads everything, one delivery at a time."""
-        feed = await self.watch(0, wish, agent)
+        feed = await self.watch(0, terms, agent)
         found = []
         while (page := await feed._page(feed._agent(), 1, 1))[1]:
             found += [each.seq for each in page[0]]
         return found
 
-    async def refuses(self, positions, wish, agent=None):
+    async def refuses(self, positions, terms, agent=None):
         assert positions
         for position in positions:
             with pytest.raises(UnknownSequence):
-                await self.watch(position, wish, agent)
+                await self.watch(position, terms, agent)
 
     async def _copy(self, database):
         target = await create_database(*self._server, database)
@@ -105,40 +105,42 @@ async def harbour(asyncio_thread, postgres_server, migrated_template, tmp_path):
 
 
 @of_each_kind
-async def test_lost_positions_stay_refused_however_many_deliveries_follow(harbour, wish):
+async def test_lost_positions_stay_refused_however_many_deliveries_follow(harbour, terms):
     await harbour.say("kept")
-    await harbour.positions(wish)
+    await harbour.positions(terms)
     backup = await harbour.backup()
     await harbour.say("lost", "gone")
-    _, *lost = await harbour.positions(wish)
+    _, *lost = await harbour.positions(terms)
 
     await harbour.restore(backup)
-    await harbour.refuses(lost, wish)
+    await harbour.refuses(lost, terms)
     await harbour.say("one", "two", "three")
-    assert await read_all(await harbour.watch(0, wish)) == of("kept", "one", "two", "three")
-    await harbour.refuses(lost, wish)
+    assert await read_all(await harbour.watch(0, terms)) == of("kept", "one", "two", "three")
+    await harbour.refuses(lost, terms)
     await harbour.backup()  # which starts the node again
-    await harbour.refuses(lost, wish)
+    await harbour.refuses(lost, terms)
 
 
 @of_each_kind
-async def test_a_second_restore_of_a_backup_refuses_the_positions_of_the_first(harbour, wish):
+async def test_a_second_restore_of_a_backup_refuses_the_positions_of_the_first(harbour, terms):
     await harbour.say("kept")
-    await harbour.positions(wish)
+    await harbour.positions(terms)
     backup = await harbour.backup()
     await harbour.restore(backup)
     await harbour.say("lost")
-    lost = (await harbour.positions(wish))[-1:]
+    lost = (await harbour.positions(terms))[-1:]
 
     await harbour.restore(backup)
     await harbour.say("one", "two")
-    newest = (await harbour.positions(wish))[-1]
-    await harbour.refuses(lost, wish)
+    newest = (await harbour.positions(terms))[-1]
+    await harbour.refuses(lost, terms)
     assert newest < 2**53  # exact in JavaScript
 
 
 @of_each_kind
-async def test_a_feed_that_the_backup_lacks_refuses_the_positions_of_its_predecessor(harbour, wish):
+async def test_a_feed_that_the_backup_lacks_refuses_the_positions_of_its_predecessor(
+    harbour, terms
+):
     async def newcomer():
         cy = await harbour.world.agent(
             "cy", ReadPolicy.SHARED, description=harbour.bob.description, project_id=harbour.project
@@ -148,35 +150,35 @@ async def test_a_feed_that_the_backup_lacks_refuses_the_positions_of_its_predece
 
     backup = await harbour.backup()
     cy = await newcomer()
-    start = (await harbour.watch(None, wish, cy)).after
+    start = (await harbour.watch(None, terms, cy)).after
     await harbour.say("lost")
-    lost = [*filter(None, [start]), *await harbour.positions(wish, cy)]
+    lost = [*filter(None, [start]), *await harbour.positions(terms, cy)]
 
     await harbour.restore(backup)
     cy = await newcomer()
     await harbour.say("one", "two")
-    first, _ = await harbour.positions(wish, cy)
-    await harbour.refuses(lost, wish, cy)
-    assert await read_all(await harbour.watch(first, wish, cy)) == of("two")
+    first, _ = await harbour.positions(terms, cy)
+    await harbour.refuses(lost, terms, cy)
+    assert await read_all(await harbour.watch(first, terms, cy)) == of("two")
 
 
-@pytest.mark.parametrize("wish", [None, Wish()], ids=["interests", "subscription"])
-async def test_positions_that_the_backups_have_survive_restores_and_count_purges(harbour, wish):
-    await harbour.watch(0, wish)
+@pytest.mark.parametrize("terms", [None, WatchTerms()], ids=["interests", "subscription"])
+async def test_positions_that_the_backups_have_survive_restores_and_count_purges(harbour, terms):
+    await harbour.watch(0, terms)
     for word in ("one", "two"):
         await harbour.say(word)
         await harbour.restore(await harbour.backup())
-    head = (await harbour.watch(None, wish)).after
+    head = (await harbour.watch(None, terms)).after
     await harbour.say("three")
-    one, two, three = await harbour.positions(wish)
-    assert await read_all(await harbour.watch(one, wish)) == of("two", "three")
-    assert await read_all(await harbour.watch(head, wish)) == of("three")
+    one, two, three = await harbour.positions(terms)
+    assert await read_all(await harbour.watch(one, terms)) == of("two", "three")
+    assert await read_all(await harbour.watch(head, terms)) == of("three")
 
     world = harbour.world
     world.pass_time(days=35)
     await world.change("DELETE FROM diffs")
     await world.db.transact(retention.compact_deliveries, world.now[0] - timedelta(days=30), 1_000)
-    missed = [(await harbour.watch(after, wish)).missed for after in (one, two, head, three)]
+    missed = [(await harbour.watch(after, terms)).missed for after in (one, two, head, three)]
     assert missed == [2, 1, 1, 0]
 
 

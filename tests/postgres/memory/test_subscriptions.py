@@ -18,7 +18,7 @@ from node.cli.main import cli
 from node.memory import forget as ending
 from node.memory.delivery import subscriptions
 from node.memory.delivery.feed import Feed, follow
-from node.memory.delivery.subscriptions import UnknownSequence, Wish
+from node.memory.delivery.subscriptions import UnknownSequence, WatchTerms
 from node.memory.modify import Changes, modify
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory, ReadPolicy, Visibility
@@ -37,8 +37,8 @@ TAXES = "the tax return is due in May"
 URGENT = Filters(tags=frozenset({"urgent"}))
 
 
-async def watch(world: World, agent: AgentProfile, after: int | None, **wish: Any) -> Feed:
-    return await follow(world.context, lambda: agent, after, Wish(**wish))
+async def watch(world: World, agent: AgentProfile, after: int | None, **terms: Any) -> Feed:
+    return await follow(world.context, lambda: agent, after, WatchTerms(**terms))
 
 
 async def heard(world: World, agent: AgentProfile) -> list[str]:
@@ -66,7 +66,7 @@ async def restart(world: World) -> None:
 
 @pytest.mark.parametrize("is_stored_first", [False, True])
 @pytest.mark.parametrize(
-    ("wish", "expected"),
+    ("terms", "expected"),
     [
         ({"about": ("roses compost",)}, [ROSES]),
         ({"about": ("roses compost", "tax return due")}, [ROSES, TAXES]),
@@ -75,16 +75,16 @@ async def restart(world: World) -> None:
         ({}, [SEA, ROSES, TAXES]),
     ],
 )
-async def test_a_wish_replaces_the_interests_of_its_agent(
-    world: World, wish: dict[str, Any], expected: list[str], is_stored_first: bool
+async def test_a_subscription_replaces_the_interests_of_its_agent(
+    world: World, terms: dict[str, Any], expected: list[str], is_stored_first: bool
 ) -> None:
     _, (ada, bob) = await sailors(world, "ada", "bob")
-    feed = None if is_stored_first else await watch(world, bob, None, **wish)
+    feed = None if is_stored_first else await watch(world, bob, None, **terms)
     for text, tags in ((SEA, ("urgent",)), (ROSES, ()), (TAXES, ("urgent",))):
         await share(world, ada, text, tags=tags)
     await share(world, ada, f"{ROSES} again", tags=("urgent",), visibility=Visibility.PRIVATE)
     await share(world, bob, f"{TAXES} again", tags=("urgent",))
-    assert await read_all(feed or await watch(world, bob, 0, **wish)) == expected
+    assert await read_all(feed or await watch(world, bob, 0, **terms)) == expected
     assert await heard(world, bob) == [SEA]
 
 
@@ -281,7 +281,7 @@ async def two_notes(world: World) -> None:
     await share(world, ada, TAXES, tags=("urgent",))
 
 
-WISHES = [
+TERMS = [
     ({"about": "roses, compost"}, ("--about", "roses, compost"), ROSES),
     ({"filters": {"tags": "urgent", "agent": "ada"}}, ("--tag", "urgent", "--by", "ada"), TAXES),
     ({"everything": True}, ("--everything",), ROSES),
@@ -289,26 +289,26 @@ WISHES = [
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("wish", "_", "first"), WISHES)
-async def test_both_clients_take_a_wish(port: Port, wish: Any, _: Any, first: str) -> None:
+@pytest.mark.parametrize(("terms", "_", "first"), TERMS)
+async def test_both_clients_take_a_terms(port: Port, terms: Any, _: Any, first: str) -> None:
     await two_notes(port.edge.world)
-    async with port.client("bob") as client, client.watch(after=0, **wish) as deliveries:
+    async with port.client("bob") as client, client.watch(after=0, **terms) as deliveries:
         assert (await deliveries.__anext__()).memory.content == first
 
     def blocking() -> str:
         with BlockingClient(f"unix:{port.path}", agent="bob", connect_timeout_s=60.0) as client:
-            return next(client.watch(after=0, **wish)).memory.content
+            return next(client.watch(after=0, **terms)).memory.content
 
     assert await trio.to_thread.run_sync(blocking) == first
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("wish", "options", "first"), WISHES)
-async def test_http_and_the_command_take_a_wish(
-    served: Edge, wish: Any, options: Any, first: str
+@pytest.mark.parametrize(("terms", "options", "first"), TERMS)
+async def test_http_and_the_command_take_a_terms(
+    served: Edge, terms: Any, options: Any, first: str
 ) -> None:
     await two_notes(served.world)
-    found = await lines(served, 2, {}, agent_id="bob", after=0, **wish.get("filters", wish))
+    found = await lines(served, 2, {}, agent_id="bob", after=0, **terms.get("filters", terms))
     assert json.loads(found[1])["memory"]["content"] == first
     asked = ["watch", "--url", served.url, "--agent", "bob", "--after", "0", "--count", "1"]
     runner = CliRunner(env=served.environment)
@@ -326,15 +326,14 @@ async def test_every_interface_reports_a_gap(port: Port, caplog: pytest.LogCaptu
     async with port.client("bob") as client, client.watch(after=1) as deliveries:
         assert deliveries.missed == 2
     assert "missed 2 deliveries" in caplog.text
-    raw = await port.raw(hello=False)  # an earlier client knows no reply for a gap
-    await raw.say(messages.Hello(3, "bob"), messages.Watch(1, 1))
-    assert [await raw.hear() for _ in range(2)][1] == messages.Watching(1, 1)
 
 
 @pytest.mark.slow
-async def test_a_bad_wish_gets_its_reason(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_bad_subscription_gets_its_reason(
+    port: Port, monkeypatch: pytest.MonkeyPatch
+) -> None:
     await two_notes(port.edge.world)
-    for wish, error, text in (
+    for terms, error, text in (
         ({"about": []}, InvalidArgument, "at least one subject"),
         ({"about": " "}, Refused, "about must not be empty"),
         ({"about": ["a"] * 33}, Refused, "more than 32"),
@@ -343,7 +342,7 @@ async def test_a_bad_wish_gets_its_reason(port: Port, monkeypatch: pytest.Monkey
     ):
         async with port.client("bob") as client:
             with pytest.raises(error, match=text):
-                async with client.watch(**wish):
+                async with client.watch(**terms):
                     pass
     monkeypatch.setattr(messages, "VERSION", 3)
     async with port.client("bob") as client:

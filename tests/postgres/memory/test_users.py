@@ -5,14 +5,11 @@ from __future__ import annotations
 import json
 from typing import Any
 
-import msgspec
 import numpy as np
 import pytest
 import trio
 
 from mnemesh.client import BlockingClient, InvalidArgument, MemoryDraft, Refused, without_user
-from mnemesh.client.wire import messages, values
-from mnemesh.client.wire.codec import encode
 from tests.support.a2a_calls import task
 from tests.support.memory_calls import drawn
 from tests.support.port import Port, port
@@ -265,21 +262,6 @@ async def test_a_client_for_a_user(port: Port) -> None:
             return [each.content for each in listed]
 
     assert await trio.to_thread.run_sync(blocking) == [ADAS]
-
-
-async def test_general_memories_keep_the_layout_that_older_clients_read(port: Port) -> None:
-    await remember(port.edge, GENERAL)
-    raw = await port.raw(hello=False)
-    await raw.say(messages.Hello(messages.FIRST_VERSION))
-    await raw.hear()
-    for request, kind in (
-        (messages.List(1), values.GeneralRecord),
-        (messages.Recall(1, "shop", explain=True), values.GeneralHit),
-        (messages.Recall(1, "shop"), values.GeneralHit),
-    ):
-        await raw.stream.send_all(encode(request))
-        reply = msgspec.msgpack.decode((await raw.stream.receive_some())[4:])
-        assert len(reply[2][0]) == len(kind.__struct_fields__)
 
 
 async def test_a_watch_gets_what_is_shared_for_its_user(port: Port) -> None:

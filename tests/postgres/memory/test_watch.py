@@ -249,15 +249,15 @@ async def test_no_more_is_sent_than_was_granted(port: Port) -> None:
     for number in range(4):
         await announce(world, ada, project, f"{SEA} {number}")
     raw = await port.raw(hello=False)
-    await raw.say(messages.Hello(1, "bob"), messages.Watch(1, 0, 2))
+    await raw.say(messages.Hello(messages.VERSION, "bob"), messages.Watch(1, 0, 2))
     heard = [type(await raw.hear()) for _ in range(4)]
     assert heard == [messages.Welcome, messages.Watching, messages.Delivery, messages.Delivery]
-    await raw.say(messages.Ping(2))
-    assert await raw.hear() == messages.Pong(2)
+    await raw.say(messages.ping(2))
+    assert await raw.hears_the_answer_to(2)
     await raw.say(messages.Credit(1, 1))
     assert isinstance(await raw.hear(), messages.Delivery)
-    await raw.say(messages.Cancel(1), messages.Ping(3), messages.Credit(1, 5))
-    assert await raw.hear() == messages.Pong(3)
+    await raw.say(messages.Cancel(1), messages.ping(3), messages.Credit(1, 5))
+    assert await raw.hears_the_answer_to(3)
 
 
 async def stalled_in_a_delivery(port: Port) -> Raw:
@@ -266,7 +266,7 @@ async def stalled_in_a_delivery(port: Port) -> Raw:
     project, (ada, _) = await sailors(world, "ada", "bob")
     await announce(world, ada, project, SEA + " " * 500_000 + SEA)
     raw = await port.raw(hello=False)
-    await raw.say(messages.Hello(1, "bob"), messages.Watch(1, 0, 1))
+    await raw.say(messages.Hello(messages.VERSION, "bob"), messages.Watch(1, 0, 1))
     assert [type(await raw.hear()) for _ in range(2)] == [messages.Welcome, messages.Watching]
     await trio.lowlevel.wait_readable(raw.stream.socket)
     return raw
@@ -275,8 +275,8 @@ async def stalled_in_a_delivery(port: Port) -> Raw:
 @pytest.mark.parametrize(
     ("said", "last"),
     [
-        ((messages.Cancel(1), messages.Ping(2)), messages.Pong),
-        ((messages.Hello(1),), messages.Failed),
+        ((messages.Cancel(1), messages.ping(2)), messages.Result),
+        ((messages.Hello(messages.VERSION),), messages.Failed),
     ],
 )
 async def test_a_watch_that_ends_during_a_write_completes_the_frame(

@@ -6,7 +6,6 @@ import pytest
 
 from gossip.questions.ask_driver import Asker, MeshAnswer
 from gossip.questions.remote_hits import MeshQuestion
-from mnemesh.client.wire import messages
 from node.agentport import listener
 from node.search.mesh.recall import NOT_READABLE, recall_mesh
 from node.search.query import RecallQuery
@@ -15,7 +14,7 @@ from tests.support.commands import done, run
 from tests.support.credentials import CREDENTIALS, MEMORIES, answers, harbour, memories, say
 from tests.support.mcp_calls import tool
 from tests.support.memory import World, world
-from tests.support.port import Port, port
+from tests.support.port import Port, call, port
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "port", "served", "world"]
@@ -35,6 +34,7 @@ async def test_every_door_takes_a_reach_and_says_who_was_asked(served: Edge, por
         "answered": 0,
         "unreachable": 0,
         "late": [],
+        "nodes": [],
         "partial": False,
         "reason": NOT_READABLE,
     }
@@ -109,7 +109,7 @@ async def test_a_token_reaches_no_further_over_the_mesh(
             body = {"query": "tea", "reach": reach}
             await edge.post("/api/memory/recall", body | {"agent_id": agent}, token=token)
             await tool(edge, "recall", body, place=f"/mcp?agent={agent}", token=token)
-            await say(port, who, agent, messages.Recall(1, "tea", reach=reach))
+            await say(port, who, agent, call(1, "recall", **body))
         project = edge.services.projects.resolve("blue" if agent == "bob" else "red").project_id
         assert [question.project for question in asked] == [project] * 6, who
         for question in asked:

@@ -360,6 +360,7 @@ async def test_memories_that_are_not_shared_leave_their_old_clusters(world: Worl
     await topics(world, a1)
     old = await world.db.transact(cluster_rows.insert, world.context.embedder.model_id, None)
     await world.change(f"UPDATE embeddings SET cluster_id = {old}")
+    assert await world.db.transact(cluster_rows.drop_unshared) == 1
     assert (await worker(world, a1).tick()).placed == 0
     assert await world.value("SELECT count(*) FROM clusters") == 0
     assert await world.value("SELECT count(cluster_id) FROM embeddings") == 0

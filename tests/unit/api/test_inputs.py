@@ -34,7 +34,7 @@ def refusal(data: dict[str, Any]) -> str:
         (
             "ttl_seconds",
             "soon",
-            'ttl_seconds must be a whole number of seconds from 1 to 3153600000, not "soon"',
+            'ttl_seconds must be a number of seconds from 0.001 to 3153600000, not "soon"',
         ),
         (
             "expires_at",

@@ -8,7 +8,7 @@ import math
 import pytest
 
 from mnemesh.client import InvalidArgument
-from mnemesh.client.invocation import _encode
+from mnemesh.client.api_fields import input_json
 
 
 @pytest.mark.parametrize(
@@ -17,12 +17,10 @@ from mnemesh.client.invocation import _encode
 )
 def test_a_field_is_compact_json(value: object) -> None:
     expected = json.dumps({"field": value}, ensure_ascii=False, separators=(",", ":"))
-    assert _encode("any", {"field": value, "absent": None}) == expected.encode()
+    assert input_json("any", {"field": value, "absent": None}) == expected.encode()
 
 
-@pytest.mark.parametrize(
-    "value", ["\ud800", [{"a": "\ud800"}], [{"a": math.nan}], [{"a": b"b"}], [{b"a": "b"}]]
-)
+@pytest.mark.parametrize("value", [[{"a": math.nan}], [{"a": b"b"}], [{b"a": "b"}]])
 def test_a_value_without_json_is_refused(value: object) -> None:
     with pytest.raises(InvalidArgument, match=r"^field: "):
-        _encode("any", {"field": value})
+        input_json("any", {"field": value})

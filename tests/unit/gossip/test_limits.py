@@ -20,7 +20,7 @@ A = b"a" * 16
 
 
 def peer():
-    return PeerLimits(LimitSettings(), 0)
+    return PeerLimits(LimitSettings(peer_bytes_per_s=1 << 20, tombstones_per_s=200), 0)
 
 
 def test_a_bucket_gives_its_burst_then_its_rate():
@@ -76,7 +76,7 @@ def test_bytes_beyond_the_rate_pause_the_reader():
 def test_every_kind_of_frame_has_a_budget_by_count():
     for traffic, burst in ((Traffic.REQUEST, REQUESTS_BURST), (Traffic.OTHER, FRAMES_BURST)):
         limits = peer()
-        pauses = [limits.admit(traffic, 0, 1, 0) for _ in range(burst + 1)]
+        pauses = [limits.charge(traffic, 0, 1, 0) for _ in range(burst + 1)]
         assert not any(pauses[:burst])
         assert pauses[burst] > 0
 

@@ -16,10 +16,9 @@ from gossip.drivers.links.channel import LinkClosed
 from gossip.drivers.links.pending_replies import FetchTracker, PendingReplies, RunningQuestion
 from gossip.drivers.links.send_queue import MAX_WAITING, SendQueue
 from gossip.wire.field_limits import MAX_CHUNK, MAX_OBJECT
-from gossip.wire.messages import Deliver, Hop, Message, Ping, Topic
+from gossip.wire.messages import Deliver, Message, Ping, Topic
 
 PEER = b"p" * 16
-HOP = Hop(1_000, 1, 50, 0, 0, ())
 
 
 class FakeChannel:

@@ -159,11 +159,10 @@ def test_a_fully_known_mesh_is_not_explored():
     assert {s.peer for s in only(effects, SendCopy)} == {c.peer for c in candidates[:3]}
 
 
-def test_a_node_that_does_not_want_a_diff_passes_nothing_on_in_a_fully_known_mesh():
+def test_a_copy_for_its_receiver_alone_is_not_passed_on():
     given = facts(peers(NEAR, NEAR), own=FAR, complete=True)
-    effects = walk().handle(copy(given), at())
+    effects = walk().handle(copy(given, header(unknown=b"")), at())
     assert only(effects, SendCopy) == []
-    assert stops(effects) == ["no_candidate"]
 
 
 def test_a_second_announcement_of_a_diff_does_nothing():
@@ -203,7 +202,7 @@ def test_a_first_copy_is_stored_if_wanted_else_kept_for_relaying(own, storage, s
     ],
 )
 def test_an_unwanted_copy_counts_only_without_a_reason_to_explore(own, complete, events):
-    effects = walk().handle(copy(facts(own=own, complete=complete)), at())
+    effects = walk().handle(copy(facts(own=own, complete=complete), header(unknown=b"")), at())
     assert only(effects, ScorePeer) == [ScorePeer(SENDER, event) for event in events]
 
 
@@ -236,8 +235,8 @@ def test_neither_the_origin_nor_this_node_is_a_candidate():
 
 def test_children_skip_their_siblings_and_this_node():
     effects = walk().handle(copy(facts(peers(NEAR, NEAR), complete=True)), at())
-    for send in only(effects, SendCopy):
-        assert set(send.hop.skip) == {node(1)[:4], node(2)[:4], SELF[:4]}
+    skipped = [set(send.hop.skip) for send in only(effects, SendCopy)]
+    assert skipped == 2 * [{node(1)[:4], node(2)[:4], SELF[:4]}]
 
 
 def test_the_skip_list_keeps_the_newest_thirty_two():

@@ -193,7 +193,6 @@ async def test_another_admitted_node_than_the_dialled_one_is_not_trusted():
     [
         ({"node_id": C.node_id}, "node_id"),
         ({"mesh_id": "other"}, "mesh_id"),
-        ({"proto": 9}, "proto"),
         ({"projects": ((b"q" * 16, 1, bytes(32)),)}, "no_shared_project"),
     ],
 )

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from mnemesh.versions import VERSION, restart_notice
+from mnemesh.versions import VERSION, restart_notice, upgrade_notice
 
 
 def test_the_client_knows_the_version_of_the_package():
@@ -30,3 +30,10 @@ def test_a_node_of_another_version_is_named_while_it_listens(tmp_path, running, 
     (tmp_path / "pid").write_text("1\n")
     notice = restart_notice(str(tmp_path), "0.10.0")
     assert said in notice if said else notice is None
+
+
+def test_the_older_of_a_program_and_a_node_elsewhere_is_to_be_upgraded():
+    assert upgrade_notice("0.10.0", "0.10.0") is None
+    assert upgrade_notice("0.9.0", "0.10.0").endswith(": upgrade and restart the node")
+    assert upgrade_notice(None, "0.10.0").endswith(": upgrade and restart the node")
+    assert upgrade_notice("0.11.0", "0.10.0").endswith(": upgrade this installation")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hmac
 import secrets
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 import msgspec
 from cryptography.exceptions import InvalidTag
@@ -18,7 +18,6 @@ from storage.errors import InvalidInput
 from storage.local_node import LocalNode
 from storage.rows.deletion.erasures import DocumentRow
 
-T = TypeVar("T")
 KEY_LABEL: Final = b"mnemesh/erasure/evidence-copy/v1"
 NONCE_BYTES: Final = 12
 
@@ -38,7 +37,7 @@ def seal(node: LocalNode, value: object) -> bytes:
     return nonce + _cipher(node).encrypt(nonce, msgspec.msgpack.encode(value), None)
 
 
-def unseal(node: LocalNode, sealed: bytes, form: type[T]) -> T:
+def unseal[T](node: LocalNode, sealed: bytes, form: type[T]) -> T:
     """The value that this node has sealed. Raises NotOwnEvidence."""
     try:
         plain = _cipher(node).decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], None)

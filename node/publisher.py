@@ -7,7 +7,7 @@ follower also recovers from the rows.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Concatenate, ParamSpec, TypeAlias, TypeVar
+from typing import Concatenate, TypeAlias
 
 import trio
 
@@ -16,9 +16,6 @@ from storage.memory_changes import MemoryChanges
 from storage.model import AgentId
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Database, Tx
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 Follower: TypeAlias = Callable[[MemoryChanges], Awaitable[None]]
 """A follower that cannot finish logs that and repairs it later, since the commit stands."""
@@ -34,7 +31,7 @@ class Publisher:
         self.turns = FairQueue()
         """Held from an edit until it is published, so that no older version overtakes it."""
 
-    async def commit(
+    async def commit[**P, T](
         self, work: Callable[Concatenate[Tx, P], Awaitable[T]], *args: P.args, **kwargs: P.kwargs
     ) -> T:
         """`Database.transact`, and then `publish` what it has changed."""
@@ -42,7 +39,7 @@ class Publisher:
         await self.publish(changes)
         return result
 
-    async def commit_in_turn(self, agent_id: AgentId, work: Callable[[Tx], Awaitable[T]]) -> T:
+    async def commit_in_turn[T](self, agent_id: AgentId, work: Callable[[Tx], Awaitable[T]]) -> T:
         """`commit` for an agent's edits, whose versions then need not be read from the rows."""
         async with self.turns.take(agent_id):
             result, changes = await self.transact(work)
@@ -50,7 +47,7 @@ class Publisher:
             await self.publish(changes)
         return result
 
-    async def transact(
+    async def transact[**P, T](
         self, work: Callable[Concatenate[Tx, P], Awaitable[T]], *args: P.args, **kwargs: P.kwargs
     ) -> tuple[T, MemoryChanges]:
         """The first half of `commit`, for a caller that lets the next commit begin meanwhile."""

@@ -8,7 +8,7 @@
 # shows a mesh, and docs/guides/operators/remote-access.md what other machines need.
 # docs/reference/platforms.md has the build arguments.
 
-FROM python:3.11-slim-trixie AS build
+FROM python:3.14-slim-trixie AS build
 # hnswlib has no wheels, and the kernels of the search are compiled too.
 # hadolint ignore=DL3008
 RUN apt-get update \
@@ -37,7 +37,7 @@ ARG EXTRAS=onnx
 RUN grep --no-filename --only-matching '^[^ ]*==[^ ]*' constraints.txt tools.txt > versions.txt \
     && pip install --constraint versions.txt ".${EXTRAS:+[$EXTRAS]}"
 
-FROM python:3.11-slim-trixie
+FROM python:3.14-slim-trixie
 # The bundled pg_dump has no TLS, so backups of an external server need another one, which must be
 # no older than that server. Debian has version 17; others come from PostgreSQL's own repository.
 ARG PG_CLIENT=17

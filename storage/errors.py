@@ -12,9 +12,7 @@ import socket
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import ClassVar, Final, TypeVar, cast
-
-E = TypeVar("E", bound=BaseException)
+from typing import ClassVar, Final, cast
 
 MAX_CAUSES: Final = 8  # most causes of one error that are examined
 
@@ -29,7 +27,7 @@ class MnemeshError(Exception):
         super().__init__(message or (type(self).__doc__ or "").strip().splitlines()[0])
 
 
-def first_error(group: BaseExceptionGroup[E]) -> E:
+def first_error[E: BaseException](group: BaseExceptionGroup[E]) -> E:
     """The first error inside a group, however deep."""
     error: BaseException = group
     while isinstance(error, BaseExceptionGroup):
@@ -39,10 +37,7 @@ def first_error(group: BaseExceptionGroup[E]) -> E:
 
 @contextmanager
 def ungrouped() -> Iterator[None]:
-    """Raise the first error of a group that consists of MnemeshErrors, in place of the group.
-
-    `except*` cannot do this before Python 3.11.4, where it wraps what it raises.
-    """
+    """Raise the first error of a group that consists of MnemeshErrors, in place of the group."""
     try:
         yield
     except ExceptionGroup as group:

@@ -13,11 +13,9 @@ import os
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
-
-T = TypeVar("T")
 
 RECALL_S: Final = 0.05
 """Maximum seconds that background work waits for a recall; a longer recall is waiting for IO."""
@@ -82,7 +80,7 @@ def pause() -> None:
             time.sleep(seconds)
 
 
-def slices(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
+def slices[T](items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
     """The items in groups of `size`, with a `pause` before each."""
     for start in range(0, len(items), size):
         pause()

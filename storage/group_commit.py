@@ -10,20 +10,16 @@ from __future__ import annotations
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
 MAX_COMMIT_ITEMS: Final = 64
 """Maximum items per commit; a larger submission is a commit of its own."""
 
-I = TypeVar("I")  # noqa: E741 - an item
-C = TypeVar("C")
-R = TypeVar("R")
-
 
 @dataclass(slots=True, eq=False)
-class CommitItem(Generic[I, R]):
+class CommitItem[I, R]:
     """An item with its result or error; a dropped one gets neither."""
 
     item: I
@@ -34,7 +30,7 @@ class CommitItem(Generic[I, R]):
 
 
 @dataclass(slots=True, eq=False)
-class _PendingCommit(Generic[I, R]):
+class _PendingCommit[I, R]:
     """The items of one `submit`."""
 
     items: Sequence[CommitItem[I, R]]
@@ -46,7 +42,7 @@ class _PendingCommit(Generic[I, R]):
     """The shared commit raised; each item is committed again alone."""
 
 
-class GroupCommit(Generic[I, R]):
+class GroupCommit[I, R]:
     """Batches submissions and runs one commit at a time; for the tasks of one trio event loop."""
 
     def __init__(self, *, publishes_in_order: bool = True) -> None:
@@ -55,7 +51,7 @@ class GroupCommit(Generic[I, R]):
         self._pending: list[_PendingCommit[I, R]] = []
         self._publishing = trio.CapacityLimiter(1 if publishes_in_order else math.inf)
 
-    async def submit(
+    async def submit[C](
         self,
         items: Sequence[CommitItem[I, R]],
         commit: Callable[[Sequence[I]], Awaitable[C]],
@@ -85,7 +81,7 @@ class GroupCommit(Generic[I, R]):
                 for item in items:
                     nursery.start_soon(self._commit_alone, item, commit, publish)
 
-    async def _lead(
+    async def _lead[C](
         self,
         mine: _PendingCommit[I, R],
         commit: Callable[[Sequence[I]], Awaitable[C]],
@@ -111,7 +107,7 @@ class GroupCommit(Generic[I, R]):
                 each.failed = failed
                 each.wakeup.set()
 
-    async def _commit(
+    async def _commit[C](
         self,
         items: Sequence[CommitItem[I, R]],
         cancellable: bool,
@@ -151,7 +147,7 @@ class GroupCommit(Generic[I, R]):
         self._pending = self._pending[count:]
         return batch
 
-    async def _commit_alone(
+    async def _commit_alone[C](
         self,
         item: CommitItem[I, R],
         commit: Callable[[Sequence[I]], Awaitable[C]],

@@ -63,8 +63,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> zipfile.ZipFile:
     """The wheel of a source archive, whose commit was given when the archive was made."""
     folder = tmp_path_factory.mktemp("archive")
     with tarfile.open(build("--sdist", ROOT, folder, MNEMESH_COMMIT=COMMIT)) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
-        archive.extractall(folder)
+        archive.extractall(folder, filter="data")
     (source,) = (each for each in folder.iterdir() if each.is_dir())
     return zipfile.ZipFile(build("--wheel", source, tmp_path_factory.mktemp("wheel")))
 

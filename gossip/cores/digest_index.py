@@ -153,7 +153,7 @@ def _lengths(digests: Sequence[MemberDigest]) -> Scores:
     relative = [
         each.sizes / mean if each.is_single else np.ones(len(each.codes)) for each in digests
     ]
-    lengths = np.concatenate([np.empty(0), *relative]).astype(np.float32)
+    lengths: NDArray[np.float32] = np.concatenate([np.empty(0), *relative]).astype(np.float32)
     return (1 + np.float32(K1) * (1 - B + B * lengths)) / np.float32(K1 + 1)
 
 

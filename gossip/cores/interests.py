@@ -65,7 +65,8 @@ class Routine(msgspec.Struct, frozen=True):
 
     def scores(self, vectors: Vectors) -> Scores:
         """The cosine of each vector to the direction."""
-        return vectors @ np.array(self.direction, np.float32)
+        cosines: Scores = vectors @ np.array(self.direction, np.float32)
+        return cosines
 
 
 class Rule(msgspec.Struct, frozen=True):
@@ -185,7 +186,8 @@ def _usual(scores: Scores) -> tuple[float, float]:
 
 def _normal_share(deviations: NDArray[np.floating]) -> NDArray[np.floating]:
     """The share of a normal distribution below each value; this formula is right to 0.0003."""
-    return (1 + np.tanh(0.7979 * (deviations + 0.044715 * deviations**3))) / 2
+    odd_part: NDArray[np.floating] = np.tanh(0.7979 * (deviations + 0.044715 * deviations**3))
+    return (1 + odd_part) / 2
 
 
 def _row_cosines(directions: Vectors, texts: Vectors) -> Scores:

@@ -4,13 +4,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Hashable, Sequence
-from typing import Generic, TypeVar
-
-K = TypeVar("K", bound=Hashable)
-T = TypeVar("T")
 
 
-class Lanes(Generic[K, T]):
+class Lanes[K: Hashable, T]:
     """Items by lane. A lane exists while it has items."""
 
     def __init__(self) -> None:

@@ -189,7 +189,7 @@ class KnownDigests:
         keeper = _keeper(question, [*map(profiles.get, live)], trust)
         picks = _cover(scores[best], has, most, keeper)
         if keeper is not None:
-            bounds[keeper] = max(scores.max(initial=0.0), 1e-3)
+            bounds[keeper] = scores.max(initial=1e-3)
         for pick in picks:
             bounds[pick] = max(bounds[pick], (scores[best] * has[pick]).max(initial=0.0))
         known = self._digests.get(question.project, {})

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
@@ -23,10 +23,8 @@ PAGE: Final = 1_024
 MAX_WAITING: Final = 50_000
 """Number of unwritten acknowledgements at which links are no longer read."""
 
-T = TypeVar("T")
 
-
-class CollectedAcks(ABC, Generic[T]):
+class CollectedAcks[T](ABC):
     """The acknowledgements that are not written yet, in their order."""
 
     def __init__(self, health: Health, task_name: str) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from datetime import datetime
 from functools import cache, partial
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 import msgspec
 import numpy as np
@@ -31,14 +31,11 @@ from storage.model import EPOCH, AgentId, NodeId, ProjectId, Resident, Scope, Sc
 from storage.rows.mesh import shared_rows
 from storage.rows.mesh.shared_rows import RemoteVersion
 
-T = TypeVar("T")
-P = ParamSpec("P")
-
 FEW: Final = 16
 """Maximum number of hits processed inline; decoding, signing or verifying them takes up to 4 ms."""
 
 
-async def run_inline_or_in_thread(
+async def run_inline_or_in_thread[**P, T](
     hits: int, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs
 ) -> T:
     """Run `work` inline for up to 16 hits, and in a worker thread for more.

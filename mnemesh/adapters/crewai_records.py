@@ -74,7 +74,10 @@ class Backend:
         of_notes = filters_of(scope_prefix, categories, metadata_filter)
         of_turns = filters_of(scope_prefix, categories, {**(metadata_filter or {}), **TURN_MARK})
         count = 0
-        searches = [*({**each, "source_type": SOURCE_TYPE} for each in of_notes), *of_turns]
+        searches: list[Any] = [
+            *({**each, "source_type": SOURCE_TYPE} for each in of_notes),
+            *of_turns,
+        ]
         with acting(self.client, "change") as client:
             for filters in searches:
                 if older_than is not None:

@@ -70,15 +70,14 @@ def a2a_routes(
             credential = identify(authority, request)
             in_flight.enter(request, credential)
             protocol = await bindings()
-            answer: Response
             async with in_flight.room(credential, announced_size(request, MAX_BODY)):
                 try:
                     raw = await _body(request)
                 except WrongMediaType as error:
-                    answer = protocol.refuse_media(request, str(error))
-                    return answer
+                    refused: Response = protocol.refuse_media(request, str(error))
+                    return refused
                 work = protocol.respond(request, credential, raw)
-                answer = await until_gone(request.receive, work)
+                answer: Response = await until_gone(request.receive, work)
                 return answer
         except ClientGone:
             return Response(status_code=CLIENT_GONE)

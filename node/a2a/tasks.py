@@ -11,7 +11,7 @@ import re
 import sys
 import uuid
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from weakref import WeakSet
 
 import msgspec
@@ -64,8 +64,6 @@ STATES: Final[Mapping[str, types.TaskState]] = {
     "rejected": types.TASK_STATE_REJECTED,
 }
 """Maps the states in the table `a2a_tasks` to A2A task states."""
-
-T = TypeVar("T")
 
 
 class NodeTasks(RequestHandler):
@@ -244,7 +242,7 @@ class NodeTasks(RequestHandler):
                 each.end()
         return skills.task_view(task)
 
-    async def _run(
+    async def _run[T](
         self, context: ServerCallContext, work: Callable[..., Awaitable[T]], *given: Any
     ) -> T:
         """Run `work` in the trio thread for the request's sender. Raises A2AError."""

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from datetime import datetime, timedelta
 from pathlib import Path, PurePosixPath
-from typing import IO, Final, NamedTuple
+from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 import trio
@@ -161,8 +161,9 @@ async def write_backup(
             files=await trio.to_thread.run_sync(_measure, building, say),
         )
         if keys is not None:
+            fields: dict[str, Any] = msgspec.structs.asdict(manifest) | {"format": KEYRING_FORMAT}
             manifest = KeyringManifest(
-                **msgspec.structs.asdict(manifest) | {"format": KEYRING_FORMAT},
+                **fields,
                 keyring_id=keys.keyring.id,
                 backup_id=keys.begun.id,
                 position=position,

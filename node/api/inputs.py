@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from inspect import cleandoc
-from typing import Annotated, Any, ClassVar, Final, TypeAlias, TypeVar, cast
+from typing import Annotated, Any, ClassVar, Final, TypeAlias, cast
 from zoneinfo import ZoneInfo
 
 import numpy as np
@@ -106,10 +106,6 @@ class Input:
 @dataclass(slots=True, kw_only=True)
 class Nothing(Input):
     """No fields."""
-
-
-T = TypeVar("T")
-I = TypeVar("I", bound=Input)  # noqa: E741 - the input of an operation
 
 
 def mutually_exclusive(*names: str) -> dict[str, Any]:
@@ -320,7 +316,7 @@ def _read_vector(value: object, read_numbers: Callable[[object], object]) -> obj
     return vector
 
 
-def _as_metadata(make: Callable[[dict[str, Any]], T]) -> Callable[[dict[str, Any]], T]:
+def _as_metadata[T](make: Callable[[dict[str, Any]], T]) -> Callable[[dict[str, Any]], T]:
     """Wrap `make` so that its InvalidInput becomes a validation error of the field."""
 
     def read(value: dict[str, Any]) -> T:
@@ -552,7 +548,7 @@ def _refuse_constant(name: str) -> object:
     raise ValueError(name)
 
 
-def parse(kind: type[I], data: Mapping[str, Any], *, noun: str = "field") -> I:
+def parse[I: Input](kind: type[I], data: Mapping[str, Any], *, noun: str = "field") -> I:
     """Validate `data`; an unknown name is reported as "unknown {noun}". Raises InvalidInput."""
     text: str | None = None
     try:

@@ -13,7 +13,6 @@ from types import FunctionType, MappingProxyType
 from typing import (
     Any,
     Final,
-    Generic,
     Literal,
     TypeAlias,
     TypedDict,
@@ -85,7 +84,7 @@ Handler: TypeAlias = Callable[["Call", I], Awaitable[R]]
 View: TypeAlias = Callable[["Call", I, R], object]
 
 
-class Operation(msgspec.Struct, Generic[I, R], frozen=True):
+class Operation[I, R](msgspec.Struct, frozen=True):
     """Everything that transports and clients need to know about an operation; see `operation`.
 
     The summary is the first line of the handler's docstring. The result type is the return
@@ -216,15 +215,15 @@ class Options(TypedDict, total=False):
 
 # The overloads check a view against its handler: no view, one for any input, one for its input.
 @overload
-def operation(
+def operation[I, R](
     need: Need, route: Route | None = None, **options: Unpack[Options]
 ) -> Callable[[Handler[I, R]], Operation[I, R]]: ...
 @overload
-def operation(
+def operation[R](
     need: Need, route: Route, *, view: View[Input, R], **options: Unpack[Options]
 ) -> Callable[[Handler[I, R]], Operation[I, R]]: ...
 @overload
-def operation(
+def operation[I, R](
     need: Need, route: Route, *, view: View[I, R], **options: Unpack[Options]
 ) -> Callable[[Handler[I, R]], Operation[I, R]]: ...
 def operation(

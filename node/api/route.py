@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Mapping
 from dataclasses import dataclass, field
-from typing import Final, Generic, Literal, TypeVar
+from typing import Final, Literal
 
 JSON: Final = "application/json"
 NDJSON: Final = "application/x-ndjson"
@@ -15,8 +15,6 @@ TEXT: Final = "text/plain; charset=utf-8"
 ZIP: Final = "application/zip"
 MAX_BODY: Final = 2 << 20  # bytes
 MAX_IMPORT: Final = 16 << 20  # bytes
-
-T_co = TypeVar("T_co", covariant=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +34,7 @@ class Route:
 
 
 @dataclass(frozen=True, slots=True)
-class Reply(Generic[T_co]):
+class Reply[T_co]:
     """A result with a status or headers, or one that is already encoded: `raw`, or a `stream`.
 
     The type argument describes the body, or one line of a stream; `bytes` if that is not JSON.
@@ -46,7 +44,7 @@ class Reply(Generic[T_co]):
     status: int = 200
     headers: Mapping[str, str] = field(default_factory=dict)
     raw: bytes | None = None
-    stream: AsyncGenerator[bytes, None] | None = None
+    stream: AsyncGenerator[bytes] | None = None
     """Is iterated in trio."""
     endless: bool = False
     """Whether a MnemeshError ends the stream normally, instead of aborting the connection."""

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import wraps
-from typing import Any, Final, Literal, NamedTuple, TypeAlias, TypeVar, cast, overload
+from typing import Any, Final, Literal, NamedTuple, TypeAlias, cast, overload
 
 import click
 
@@ -27,8 +27,6 @@ from node.cli.command_group import agent_option, combined, cursor_option, json_o
 from node.cli.node_api import Method, Node, P, with_node
 from node.cli.terminal import print_json
 
-T = TypeVar("T")
-Sent = TypeVar("Sent")
 Answer: TypeAlias = dict[str, Any]
 _Decorator: TypeAlias = Callable[[Callable[[Answer], None]], Callable[..., None]]
 
@@ -84,7 +82,7 @@ def value_of(name: str, declare: Callable[[Any], Any]) -> Any:
 
 
 @overload
-def argument(name: str, *, type: click.ParamType[T], **more: Any) -> T: ...
+def argument[T](name: str, *, type: click.ParamType[T], **more: Any) -> T: ...
 @overload
 def argument(name: str, *, type: None = None, **more: Any) -> str: ...
 def argument(name: str, **more: Any) -> Any:
@@ -93,9 +91,9 @@ def argument(name: str, **more: Any) -> Any:
 
 
 @overload
-def option(*flags: str, type: click.ParamType[T], required: Literal[True], **more: Any) -> T: ...
+def option[T](*flags: str, type: click.ParamType[T], required: Literal[True], **more: Any) -> T: ...
 @overload
-def option(*flags: str, type: click.ParamType[T], **more: Any) -> T | None: ...
+def option[T](*flags: str, type: click.ParamType[T], **more: Any) -> T | None: ...
 @overload
 def option(*flags: str, type: None = None, **more: Any) -> str | None: ...
 def option(*flags: str, **more: Any) -> Any:
@@ -109,7 +107,7 @@ def flag(name: str, *, help: str) -> bool | None:
     return cast("bool | None", option(name, is_flag=True, default=None, help=help))
 
 
-def converted(placeholder: T, convert: Callable[[T], Sent]) -> Sent:
+def converted[T, Sent](placeholder: T, convert: Callable[[T], Sent]) -> Sent:
     """The placeholder for what `convert` makes of an argument or option; it may raise Failure.
 
     Unlike a click callback, it is checked by mypy, and runs only once the node has been found.

@@ -151,7 +151,7 @@ def is_erasure_command(context: click.Context | None) -> bool:
     return False
 
 
-def combined(*decorators: Callable[[Any], Any]) -> Callable[[F], F]:
+def combined[F: Callable[..., Any]](*decorators: Callable[[Any], Any]) -> Callable[[F], F]:
     """One decorator that applies several, as if they were written above a command in this order."""
 
     def decorate(command: F) -> F:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 import httpx
@@ -30,8 +30,6 @@ WATCH_S: Final = 1.0
 GATEWAY: Final = (502, 503, 504)
 REPEATABLE: Final = "mnemesh.repeatable"
 """The extension of a request that overrides whether it may be sent again."""
-
-T = TypeVar("T")
 
 
 class NoneServed(httpx.TransportError):
@@ -171,7 +169,7 @@ class FailoverTransport(httpx.BaseTransport):
         return response
 
 
-def _in_thread(work: Callable[[], T]) -> Future[T]:
+def _in_thread[T](work: Callable[[], T]) -> Future[T]:
     """Unlike an executor's, the thread does not keep the program from exiting."""
     future: Future[T] = Future()
 

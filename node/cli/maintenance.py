@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, nullcontext
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 from rich.console import Console
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from storage.postgres.connector import Target
     from storage.postgres.pool import Database
 
-R = TypeVar("R")
 
 PROGRESS_COLUMNS: Final = 60
 """A line of progress is padded to this width, so that it covers the previous one."""
@@ -73,7 +72,7 @@ UNKNOWN_TEXTS: Final = {
 }
 
 
-def _run_offline(path: str | None, work: Callable[..., Awaitable[R]], *arguments: Any) -> R:
+def _run_offline[R](path: str | None, work: Callable[..., Awaitable[R]], *arguments: Any) -> R:
     """Runs `work(workspace, *arguments)` while the workspace is locked. Raises Failure."""
     workspace = existing_workspace(path)
     workspace.prepare()
@@ -81,7 +80,7 @@ def _run_offline(path: str | None, work: Callable[..., Awaitable[R]], *arguments
         return _run(work, workspace, *arguments)
 
 
-def _run(work: Callable[..., Awaitable[R]], *arguments: Any) -> R:
+def _run[R](work: Callable[..., Awaitable[R]], *arguments: Any) -> R:
     """Runs `work(*arguments)` in trio. Raises Failure with the text of the first error.
 
     SIGTERM is turned into SIGINT, so that partial copies of keys and memories are cleaned up. The

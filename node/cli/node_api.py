@@ -116,26 +116,26 @@ class Node:
         """The address in use."""
         return self._urls[0] if self._failover is None else self._failover.current
 
-    def call(self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> Any:
+    def call[**P](self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> Any:
         """Run an operation and return its JSON."""
         return read_json(self.checked(self.send(method, *args, **fields)))
 
-    def call_long(self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> Any:
+    def call_long[**P](self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> Any:
         """As `call`, for an operation that works on any number of memories."""
         request = method(_REQUESTS, *args, **fields)
         return read_json(self.checked(self.request(**request, timeout=LONG_TIMEOUT_S)))
 
-    def send(self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> httpx.Response:
+    def send[**P](self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> httpx.Response:
         """Run an operation and return the response, whatever its status."""
         return self.request(**method(_REQUESTS, *args, **fields))
 
-    def stream(
+    def stream[**P](
         self, method: Method[P], /, *args: P.args, **fields: P.kwargs
     ) -> AbstractContextManager[Iterator[str]]:
         """Run an operation that answers with JSON Lines; see `stream_request`."""
         return self.stream_request(**method(_REQUESTS, *args, **fields))
 
-    def download(
+    def download[**P](
         self, method: Method[P], /, *args: P.args, **fields: P.kwargs
     ) -> AbstractContextManager[Iterator[bytes]]:
         """Run an operation that answers with a file, which comes in pieces."""
@@ -273,7 +273,7 @@ class _LocalCredential(httpx.Auth):
         self._read_credential = read_credential
         self._renewed: str | None = None
 
-    def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
+    def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response]:
         if self._renewed is not None:
             request.headers["Authorization"] = self._renewed
         response = yield request

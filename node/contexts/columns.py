@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,7 +16,6 @@ Floats: TypeAlias = NDArray[np.float32]
 Places: TypeAlias = NDArray[np.intp]
 Mask: TypeAlias = NDArray[np.bool_]
 ScopePlaces: TypeAlias = NDArray[np.int32]
-_Indexes = TypeVar("_Indexes", Places, ScopePlaces)
 Rows: TypeAlias = Mapping[str, NDArray[Any]]
 """Columns of `storage/row_table.py`, by name."""
 
@@ -27,7 +26,8 @@ NONE: Final = -1
 
 def places_in(values: NDArray[Any]) -> Places:
     """The indexes of the values that are set; `np.flatnonzero` takes five times as long."""
-    return values.nonzero()[0]
+    places: Places = values.nonzero()[0]
+    return places
 
 
 def id_of(memory: Resident | MemoryId) -> MemoryId:
@@ -40,7 +40,9 @@ def column_at(scope: Scope, name: str, places: ScopePlaces) -> NDArray[Any]:
     return scope.copy_column(name, places, np.empty(len(places), row_table.ROW[name]))
 
 
-def highest(places: _Indexes, values: NDArray[Any], count: int) -> _Indexes:
+def highest[Indexes: (Places, ScopePlaces)](
+    places: Indexes, values: NDArray[Any], count: int
+) -> Indexes:
     """Those `count` places that have the highest values, in any order."""
     return places if len(places) <= count else places[values.argpartition(-count)[-count:]]
 

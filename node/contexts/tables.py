@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import Final, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple, TypeAlias
 
 import numpy as np
 
@@ -30,7 +30,6 @@ from storage.text.question import NO_QUESTION
 from storage.text.standing import is_own_words
 from storage.vectors.codes import quantised
 
-T = TypeVar("T")
 MAX_NEWEST: Final = 200
 """The newest memories that a context always considers. While the cold index is being rebuilt, it
 considers older cold ones only if they have a standing statement or a recall finds them."""
@@ -109,7 +108,7 @@ class Tables:
         self.lacks_older = False
         """Whether the cold index was not usable, and older memories were left out for that."""
 
-    async def columns(self, copy: Callable[[View], T], find_without_index: FindIds) -> T:
+    async def columns[T](self, copy: Callable[[View], T], find_without_index: FindIds) -> T:
         """Return what `copy` takes from the rows.
 
         While the cold index is not usable, its place is taken by the given memories, the pinned
@@ -138,7 +137,9 @@ class Tables:
                 cold[record.id] = (record, row.vector)
         return self._copy(copy, cold)
 
-    def _copy(self, copy: Callable[[View], T], cold: dict[MemoryId, tuple[Resident, Floats]]) -> T:
+    def _copy[T](
+        self, copy: Callable[[View], T], cold: dict[MemoryId, tuple[Resident, Floats]]
+    ) -> T:
         """Call `copy` with the rows of the indexes, and of these records and vectors."""
         residency = self.context.residency
         searcher = residency.graph.searcher

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import numpy as np
 import trio
@@ -18,8 +17,6 @@ from node.embed.onnx import OnnxEmbedder, load_onnx
 from node.embed.prefixes import PrefixedEmbedder, with_prefixes
 from node.embed.settings import EmbeddingSettings
 from storage.errors import InvalidInput, StartRefused
-
-T = TypeVar("T")
 
 
 @asynccontextmanager
@@ -110,7 +107,7 @@ def tokens_read(embedder: Embedder) -> int | None:
     return embedder.recipe.max_tokens - 2 if isinstance(embedder, OnnxEmbedder) else None
 
 
-def _needed(value: T | None, key: str, settings: EmbeddingSettings) -> T:
+def _needed[T](value: T | None, key: str, settings: EmbeddingSettings) -> T:
     if value is None:
         raise StartRefused(f"embedding.{key} is required for provider {settings.provider}")
     return value

@@ -16,7 +16,7 @@ from functools import cache, partial
 from hashlib import blake2b
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Final, Protocol, TypeAlias, TypeVar
+from typing import Final, Protocol, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
@@ -32,7 +32,6 @@ from storage.text.terms import text_cache
 from storage.vectors import linked_index
 
 Vectors: TypeAlias = npt.NDArray[np.float32]
-Key = TypeVar("Key")
 
 MAX_TEXTS: Final = 4096
 """Maximum texts per call of `embed`."""
@@ -110,7 +109,7 @@ class Embedder(Protocol):
         ...
 
 
-async def embed_each(
+async def embed_each[Key](
     embedder: Embedder, texts: Mapping[Key, str]
 ) -> tuple[dict[Key, Vectors], dict[Key, InvalidInput]]:
     """The vector of each text that the model takes, and an error for each that it refuses."""

@@ -35,6 +35,8 @@ from node.embed.onnx_model import MODEL, TOKENIZER, external_data
 from storage.durable_files import sync_folder
 from storage.errors import InvalidInput, MnemeshError, Unavailable
 
+MAX_TIMEOUT_S: Final = 86_400
+"""The HTTP library of the hub fails with a timeout of years, which people set to mean none."""
 EXPORTS: Final = ("onnx/model_quantized.onnx", "onnx/model.onnx", MODEL)
 """Paths of the model file within a repository, in order of preference."""
 STAGING: Final = ".download"
@@ -270,6 +272,7 @@ def _download_at(
     # Otherwise the library names the assistant that runs this, and hf_xet reports each transfer.
     os.environ["HF_HUB_DISABLE_TELEMETRY"] = "1"
     constants.HF_HUB_DISABLE_TELEMETRY = True  # it has read the variable at its import
+    constants.HF_HUB_ETAG_TIMEOUT = min(constants.HF_HUB_ETAG_TIMEOUT, MAX_TIMEOUT_S)
     get = partial(
         hf_hub_download, repository, path, revision=revision, local_dir=folder, endpoint=hub
     )

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from importlib import import_module
 from pathlib import Path, PurePosixPath
 from types import ModuleType
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
@@ -38,7 +38,6 @@ CPU_QUOTA: Final = Path("/sys/fs/cgroup/cpu.max")
 Mask: TypeAlias = npt.NDArray[np.int64]
 Run: TypeAlias = Callable[[str, Sequence[Encoding]], tuple[Vectors, Mask]]
 """Computes the named output for tokenised texts; also returns their attention mask."""
-T = TypeVar("T")
 
 
 class OnnxModel:
@@ -105,7 +104,7 @@ class OnnxModel:
             raise StartRefused(f"{self.setting}: {path} must contain a JSON object")
         return found
 
-    async def in_thread(self, work: Callable[[Run], T]) -> T:
+    async def in_thread[T](self, work: Callable[[Run], T]) -> T:
         """Call `work` in a worker thread, as soon as a lane is free.
 
         A cancelled call returns at once. It leaves the queue or, if it has started, its inference

@@ -8,18 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 import trio
 
 from node.embed.embedder import EmbeddingFailed, EmbeddingUnavailable, Vectors
 
-Rows = TypeVar("Rows", Vectors, list[Vectors | str])
 """For each text its vector, or else why the model refuses it."""
 
 
 @dataclass(slots=True, eq=False)
-class _Call(Generic[Rows]):
+class _Call[Rows: (Vectors, list[Vectors | str])]:
     texts: list[str]
     queued: trio.CancelScope = field(default_factory=trio.CancelScope)
     """Cancelled when another call takes this one along."""
@@ -29,7 +27,7 @@ class _Call(Generic[Rows]):
     """Why the model's server did not answer. A run of its own would only wait as long again."""
 
 
-class RunQueue(Generic[Rows]):
+class RunQueue[Rows: (Vectors, list[Vectors | str])]:
     """Calls `run` in order of arrival, `lanes` at a time; `fits` says which texts may share one."""
 
     def __init__(

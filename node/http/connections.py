@@ -145,7 +145,7 @@ class LimitedProtocol(HttpToolsProtocol):
         if self.on_lost is not None:
             self.on_lost()
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         self._received_bytes += len(data)
         self._unset_keepalive_if_required()
         try:
@@ -216,7 +216,7 @@ class LimitedProtocol(HttpToolsProtocol):
             self._read_timer.cancel()
             self._read_timer = None
 
-    def _parse(self, data: bytes) -> bytes:
+    def _parse(self, data: bytes | memoryview) -> bytes:
         """Feed the parser; returns what it has to parse next. Raises HttpParserError."""
         try:
             self.parser.feed_data(data)

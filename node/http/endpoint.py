@@ -12,7 +12,7 @@ import re
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
@@ -50,7 +50,6 @@ FORWARDED: Final = (b"forwarded", b"via", b"x-forwarded", b"x-real-ip")
 """Prefixes of the header names that reverse proxies add."""
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 
 class InFlightRequests:
@@ -350,7 +349,7 @@ class ClientGone(Exception):
     """The client disconnected before the response."""
 
 
-async def until_gone(receive: Receive, work: Awaitable[T]) -> T:
+async def until_gone[T](receive: Receive, work: Awaitable[T]) -> T:
     """The result of `work`.
 
     When the client disconnects, cancels `work`, waits for its end and raises ClientGone.

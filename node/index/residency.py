@@ -11,7 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 import trio
@@ -39,7 +39,6 @@ from storage.words.word_index import Document, WordIndex
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 LOAD_PAGE = 2_000
 """Rows that are read per batch."""
@@ -484,7 +483,7 @@ class Residency:
         return any(memory.hlc <= self._fences.get(scope, -1) for scope in scopes)
 
 
-def _drop_oldest(entries: dict[T, Any], most: int) -> None:
+def _drop_oldest[T](entries: dict[T, Any], most: int) -> None:
     """Keep the latest `most` entries."""
     for oldest in list(islice(entries, max(len(entries) - most, 0))):
         del entries[oldest]

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from node.index.context import IndexContext
 from node.knowledge.batch_rows import NAMES
@@ -35,8 +35,6 @@ from storage.rows.knowledge import proposals
 from storage.rows.knowledge.graphs import Graphs
 from storage.rows.knowledge.proposals import FAILED, PENDING, REJECTED, Proposal
 from storage.text.entity_names import stored_name
-
-T = TypeVar("T")
 
 MAX_OPERATIONS: Final = 500
 """Maximum operations per batch."""
@@ -284,7 +282,7 @@ async def _apply(
     return await change_graph(context, agent, work)
 
 
-async def change_graph(
+async def change_graph[T](
     context: WriteContext, agent: AgentProfile, work: Callable[[GraphTransaction], Awaitable[T]]
 ) -> T:
     """Run `work` in a graph transaction and publish its changes; returns its result."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 from difflib import get_close_matches
-from typing import Concatenate, Final, ParamSpec, TypeVar
+from typing import Concatenate, Final
 
 import msgspec
 
@@ -46,9 +46,6 @@ MAX_NEAR: Final = 5
 """Maximum names suggested for an unknown entity."""
 NEAR_CANDIDATES: Final = 500
 """Names that are compared with an unknown one."""
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class Outline(msgspec.Struct, frozen=True):
@@ -105,7 +102,7 @@ class LinkRecord(msgspec.Struct, frozen=True):
     proposals: dict[bytes, Proposal]
 
 
-async def read_graph(
+async def read_graph[**P, T](
     context: IndexContext,
     agent: AgentProfile,
     work: Callable[Concatenate[Tx, Graphs, P], Awaitable[T]],

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from gossip.hooks import Announced
 from node.knowledge.batch_rows import BatchRows
@@ -43,9 +43,6 @@ MAX_ASPECTS = 20
 """Maximum active aspects (topics) per entity."""
 MAX_CLAIMS = 50
 """Maximum active claims (facts) per aspect. See `OntologyChange.quotes_a_text`."""
-
-R = TypeVar("R", bound=Archivable)
-S = TypeVar("S", Entity, Aspect, EntityLink)
 
 
 @dataclass(slots=True)
@@ -226,11 +223,11 @@ class OntologyChange:
         """Store a changed aspect."""
         await self.rows.save_aspect(self.stamped(aspect))
 
-    def stamped(self, row: S) -> S:
+    def stamped[S: (Entity, Aspect, EntityLink)](self, row: S) -> S:
         """A copy of the row with this operation's id and time."""
         return replace(row, proposal_id=self.proposal_id, updated_at=self.now)
 
-    def archived(self, row: R, reason: str | None = None) -> R:
+    def archived[R: Archivable](self, row: R, reason: str | None = None) -> R:
         """A copy of the row, marked as archived.
 
         User-supplied reasons are kept only in the change log, as they may quote deleted texts.
@@ -336,7 +333,7 @@ def choose_aspect(known: Iterable[Aspect], selector: str) -> Aspect:
     raise NotFound(f"Aspect not found: {selector[:64]}")
 
 
-def unarchived(row: R) -> R:
+def unarchived[R: Archivable](row: R) -> R:
     """A copy of the row, marked as active."""
     return replace(row, archived_at=None, archived_by=None, archive_reason=None)
 

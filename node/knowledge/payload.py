@@ -14,7 +14,6 @@ from typing import (
     Final,
     Literal,
     TypeAlias,
-    TypeVar,
     get_args,
     get_origin,
     get_type_hints,
@@ -26,8 +25,6 @@ from msgspec import Meta
 from node.validation import not_allowed, one_of
 from storage.content import check_text
 from storage.errors import InvalidInput
-
-P = TypeVar("P", bound="Payload")
 
 Share: TypeAlias = Annotated[float, Meta(ge=0, le=1)]
 """A number from 0 to 1."""
@@ -83,7 +80,7 @@ class Payload(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
         return None
 
 
-def parse_payload(kind: type[P], given: Mapping[str, Any]) -> P:
+def parse_payload[P: "Payload"](kind: type[P], given: Mapping[str, Any]) -> P:
     """The typed payload. Raises InvalidInput that names the field."""
     fields = kind.__struct_fields__
     values: dict[str, Any] = {}

@@ -18,7 +18,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -26,8 +26,6 @@ from node.mcp import messages
 from node.mcp.catalog import IDENTITY_URI, INSTRUCTIONS, UNKNOWN_AUDIENCE
 from node.mcp.messages import INTERNAL_ERROR, INVALID_PARAMS, Json, RpcError
 from node.version import VERSION
-
-T = TypeVar("T")
 
 AUDIENCE_S: Final = 0.4
 """Seconds after the start until which the handshake waits for the node."""
@@ -209,7 +207,7 @@ class Server:
         return result
 
 
-def _read(params: Any, shape: type[T]) -> T:
+def _read[T](params: Any, shape: type[T]) -> T:
     try:
         return msgspec.convert(params, shape)
     except msgspec.ValidationError as error:

@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from operator import attrgetter
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import numpy as np
@@ -63,8 +63,6 @@ from storage.rows.maintenance import memory_jobs
 from storage.rows.memory import history, imported, memories, memory_lists, new_memories
 from storage.rows.memory.imported import SourceKey
 from storage.users import UserId
-
-T = TypeVar("T")
 
 NEVER: Final = datetime.max.replace(tzinfo=UTC)
 EDITED: Final = "Its source was edited"
@@ -437,7 +435,7 @@ def _replacement(
     )
 
 
-def _newer(old: T | None, given: T | None, has_source: bool) -> T | None:
+def _newer[T](old: T | None, given: T | None, has_source: bool) -> T | None:
     """`given` if `old` is unset, or if a draft with a source changes it; otherwise None."""
     return given if old is None or (has_source and given != old) else None
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from itertools import pairwise
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 import trio
@@ -27,9 +27,6 @@ from node.privacy.finder import Conditions, SubjectHoldings, SubjectPage
 from storage.errors import InvalidInput
 from storage.metadata import conditions_object
 from storage.model import ID_BYTES, MemoryId, NodeId, ProjectId, Scope
-
-T = TypeVar("T", SubjectPage, SubjectHoldings)
-A = TypeVar("A", bound=asks.Answer)
 
 UNREADABLE: Final = "its response is invalid"
 HOLDINGS_WAIT_S: Final = 15.0
@@ -77,7 +74,7 @@ class Officer(msgspec.Struct, frozen=True):
             raise NotAnswered(UNREADABLE)
         return held
 
-    async def request(self, member: NodeId, ask: asks.Ask, kind: type[A]) -> A:
+    async def request[A: asks.Answer](self, member: NodeId, ask: asks.Ask, kind: type[A]) -> A:
         """Have a member do what `ask` says. Raises NotAnswered."""
         number = self.mesh.replica.node.random_bytes(16)
         body = msgspec.msgpack.encode(ask)
@@ -208,7 +205,7 @@ async def _ask_patiently(mesh: GossipContext, member: NodeId, asked: OfficerAsk)
     return await retrying(ask)
 
 
-def _read(data: bytes, kind: type[T]) -> T:
+def _read[T: (SubjectPage, SubjectHoldings)](data: bytes, kind: type[T]) -> T:
     """Decode a msgpack reply, with valid ids and UTC times. Raises NotAnswered."""
     try:
         found = msgspec.msgpack.decode(data, type=kind)

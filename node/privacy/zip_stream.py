@@ -21,9 +21,7 @@ class ZipStream:
         self._sink = _Sink()
         self._archive = zipfile.ZipFile(self._sink, "w")
 
-    async def member(
-        self, name: str, pieces: AsyncGenerator[bytes, None]
-    ) -> AsyncGenerator[bytes, None]:
+    async def member(self, name: str, pieces: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
         """The part of the file that has this member."""
         info = zipfile.ZipInfo(name, self._now.timetuple()[:6])
         info.compress_type = zipfile.ZIP_DEFLATED

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 import anyio
 
-T = TypeVar("T")
 
-
-class SharedCall(Generic[T]):
+class SharedCall[T]:
     """Runs `work` once for all who ask during its previous run; for one event loop of any kind.
 
     If the task that runs it fails or is cancelled, the next of them runs it again.

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import Any, Concatenate, Final
 
 import asyncpg
 import trio
@@ -29,9 +29,6 @@ from storage.postgres.server_check import read_server
 from storage.rows.local import followers
 from storage.settings import DatabaseSettings
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 TIMEOUT_S: Final = 2.0
 """Seconds after which a primary that does not answer is given up."""
 _SESSION: Final = (
@@ -53,7 +50,7 @@ class Session:
         self._connection: asyncpg.Connection | None = None
         self._lock = asyncio.Lock()
 
-    async def run(self, work: Callable[..., Awaitable[T]], *args: Any) -> T:
+    async def run[T](self, work: Callable[..., Awaitable[T]], *args: Any) -> T:
         """Run `work(tx, *args)`, each statement as its own transaction. Raises NotConnected."""
         async with self._lock:
             try:
@@ -103,7 +100,7 @@ class ReaderDatabase(Database):
     def is_locked_out(self) -> bool:
         return not self.has_lease()
 
-    async def transact(
+    async def transact[**P, T](
         self, work: Callable[Concatenate[Tx, P], Awaitable[T]], *args: P.args, **kwargs: P.kwargs
     ) -> T:
         return await self._primary.transact(work, *args, **kwargs)

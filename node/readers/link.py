@@ -15,7 +15,7 @@ import select
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Final, TypeVar
+from typing import Final
 
 import anyio
 import msgspec
@@ -26,8 +26,6 @@ from node.access.authority import Authority
 from storage.errors import Unavailable, ungrouped
 from storage.model import AgentId, MemoryId
 from storage.rows.local.followers import History
-
-T = TypeVar("T")
 
 STATE_KEY: Final = "active_node"
 """The key of the record in `node_state`."""
@@ -150,7 +148,7 @@ class Connection:
         del buffer[:end]
         return body
 
-    async def receive(self, kind: type[T]) -> T:
+    async def receive[T](self, kind: type[T]) -> T:
         """The next message. Raises one of CONNECTION_ERRORS."""
         return msgspec.msgpack.decode(await self.receive_frame(), type=kind)
 

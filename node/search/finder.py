@@ -11,7 +11,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 import trio
 
@@ -54,7 +54,7 @@ class _Abandoned(Exception):
     """Ends the thread of a call that nothing waits for."""
 
 
-class Found(NamedTuple, Generic[T]):
+class Found[T](NamedTuple):
     """The result of a kernel call, and the record of each row that it returned (its finalists)."""
 
     result: T
@@ -158,7 +158,7 @@ class Finder:
             self._unread.add(memory_id)
         return self.cold.get(memory_id)
 
-    async def find_checked(self, call: KernelCall[T]) -> Found[T] | None:
+    async def find_checked[T](self, call: KernelCall[T]) -> Found[T] | None:
         """Repeat a kernel call until the records of all its finalists pass. Raises IndexFailed.
 
         Returns None if checking the filters takes too long. If cold rows cannot be read, the
@@ -203,7 +203,7 @@ class Finder:
             return self._passes(memory)
         return True
 
-    async def _run_inline_or_in_thread(self, call: KernelCall[T]) -> _Attempt[T] | None:
+    async def _run_inline_or_in_thread[T](self, call: KernelCall[T]) -> _Attempt[T] | None:
         """Run the call on the event loop, and start over in a thread if that takes too long."""
         if self._is_abandoned:  # the deadline has passed, and the last thread may still be running
             return None
@@ -227,7 +227,7 @@ class Finder:
             self._is_abandoned = attempt is None
         return attempt
 
-    def _run_under_lock(self, call: KernelCall[T]) -> _Attempt[T]:
+    def _run_under_lock[T](self, call: KernelCall[T]) -> _Attempt[T]:
         context = self.context
         words = context.residency.words.postings() if self.prepared.question.words else ()
         accept = self._accepts if self._checks_records else None

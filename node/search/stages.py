@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable, Sized
-from typing import TypeVar
 
 import msgspec
 import trio
 
 from storage.errors import MnemeshError
-
-S = TypeVar("S", bound=Sized)
 
 
 class Stage(msgspec.Struct, frozen=True):
@@ -54,7 +51,7 @@ class Stages:
         earlier = self.done.get(name)
         self.done[name] = Stage(name, seconds + (earlier.seconds if earlier else 0.0), count)
 
-    async def attempt(
+    async def attempt[S: Sized](
         self, name: str, work: Callable[[], Awaitable[S]], *, is_timed: bool = True
     ) -> S | None:
         """Run a step until the deadline; None if the step is late or fails with a retryable error.

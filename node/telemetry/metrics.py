@@ -10,15 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cache
-from typing import Annotated, Any, Final, TypeVar, get_args, get_type_hints
+from typing import Annotated, Any, Final, get_args, get_type_hints
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 
 SECONDS: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 LONG_SECONDS: Final = (0.1, 0.5, 1, 5, 15, 60, 300, 900, 3600, 14400, 86400)
 SMALL_COUNTS: Final = (0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 32)
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,7 +220,7 @@ def set_counts(gauge: Gauge, counts: Mapping[str, float]) -> None:
         gauge.labels(label).set(value)
 
 
-def _build(part: Callable[..., T], name: str, registry: CollectorRegistry) -> T:
+def _build[T](part: Callable[..., T], name: str, registry: CollectorRegistry) -> T:
     """Create the collectors that the annotations declare."""
     collectors: dict[str, Any] = {}
     for field, hint in _declared(part).items():

@@ -6,17 +6,14 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import trio
 
 from mnemesh.client import Client, open_client
 from ops.bench.result import Timing
 
-T = TypeVar("T")
 
-
-async def in_flight(
+async def in_flight[T](
     work: Callable[[T], Awaitable[object]], items: Sequence[T], tasks: int, per: float = 1
 ) -> Timing:
     """Run `work` for every item once, `tasks` at a time; `per` is the memories per item."""
@@ -44,7 +41,9 @@ async def connect(workspace: Path, agent: str | None = None) -> AsyncIterator[Cl
         yield client
 
 
-def drive(workspace: Path, work: Callable[[Client], Awaitable[T]], agent: str | None = None) -> T:
+def drive[T](
+    workspace: Path, work: Callable[[Client], Awaitable[T]], agent: str | None = None
+) -> T:
     """Run `work` with a new client."""
 
     async def run() -> T:

@@ -12,13 +12,12 @@ import json
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from ops.bench.result import Timing
 from ops.mesh.api import Api
 
-T = TypeVar("T")
 RECALL: Final = "/api/memory/recall"
 
 
@@ -80,7 +79,7 @@ def over_http(
     return Timing(tuple(latencies), seconds, per)
 
 
-def _taken(todo: Iterator[T], lock: threading.Lock) -> Iterator[T]:
+def _taken[T](todo: Iterator[T], lock: threading.Lock) -> Iterator[T]:
     while True:
         with lock:
             item = next(todo, None)
@@ -89,7 +88,7 @@ def _taken(todo: Iterator[T], lock: threading.Lock) -> Iterator[T]:
         yield item
 
 
-async def by_tasks(
+async def by_tasks[T](
     work: Callable[[T], Awaitable[None]], items: Sequence[T], clients: int, per: int = 1
 ) -> Timing:
     """Run `work` for every item once, from `clients` tasks; `per` as in `over_http`."""

@@ -17,20 +17,18 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 MARK: Final = "CLUSTER_RUN"
 WAIT_S: Final = 120.0
 POLL_S: Final = 0.1
-
-T = TypeVar("T")
 
 
 class Stuck(Exception):
     """Something that the run waits for did not happen."""
 
 
-def until(condition: Callable[[], T | None], what: str, seconds: float = WAIT_S) -> T:
+def until[T](condition: Callable[[], T | None], what: str, seconds: float = WAIT_S) -> T:
     """The first true value of `condition`. Raises Stuck."""
     deadline = time.monotonic() + seconds
     while not (found := condition()):

@@ -22,7 +22,7 @@ Ends with 0 when all pass but those that are listed with a reason, and when one 
 these passes it fails, too.
 
   mcp        the conformance suite of the Model Context Protocol, against /mcp;
-             needs Node.js 22 with npm; reasons: ops/conformance/expected_failures.yaml
+             needs Node.js 26 with npm; reasons: ops/conformance/expected_failures.yaml
   a2a KIT    the compatibility kit of A2A, against both bindings; KIT is a checkout of the
              branch 1.0-dev of a2aproject/a2a-tck; reasons: ops/conformance/a2a_plugin.py
   langgraph  the tests of LangGraph's stores and of LangChain's retrievers, against the
@@ -36,7 +36,7 @@ these passes it fails, too.
              root, npm, tmux and iproute2; MNEMESH_RECORD=1 rewrites the tests' recordings
   hosts [openclaw|hermes|team|litellm|ai-sdk]
              the guides of the plugins, with the current programs, two people and a scripted
-             model; needs root, npm and iproute2, and for OpenClaw Node.js 24 or micromamba
+             model; needs root, npm and iproute2, and for OpenClaw Node.js 26 or micromamba
 """
 SUITES: Final[Mapping[str, Callable[..., int]]] = {
     "mcp": mcp_suite.run_suite,

@@ -12,7 +12,7 @@ import subprocess
 import sys
 import tomllib
 from collections.abc import Iterator, Sequence
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -28,6 +28,7 @@ class Framework(NamedTuple):
     extras: Sequence[str]
     further: Sequence[str] = ()
     """The packages that only the tests need."""
+    python: str = sys.executable
 
 
 FRAMEWORKS: Final = {
@@ -36,7 +37,7 @@ FRAMEWORKS: Final = {
         ["agent-framework"],
         ["agent-framework-orchestrations>=1.0.0b0"],  # only a beta accepts the lowest core
     ),
-    "crewai": Framework("crewai", ["crewai"]),
+    "crewai": Framework("crewai", ["crewai"], python="3.13"),
     "google_adk": Framework("google-adk", ["google-adk"]),
     "langgraph": Framework("langgraph", ["langgraph", "langchain"], ["langchain"]),
     "openai_agents": Framework("openai-agents", ["openai-agents"]),
@@ -49,17 +50,24 @@ def run_suite(folder: Path, names: Sequence[str] = (), *, matrix: bool = False) 
 
     `matrix`: after the newest release, test that beside OpenInference, and then the lowest.
     """
-    _uv("build", "--wheel", "--python", sys.executable, "--out-dir", folder, ROOT)
-    (wheel,) = folder.glob("*.whl")
     results: dict[str, bool] = {}
     for name in names or FRAMEWORKS:
         try:
+            wheel = _wheel_for(FRAMEWORKS[name].python, folder)
             results.update(_test_framework(name, wheel, matrix=matrix))
         except subprocess.CalledProcessError:  # the installer has printed the cause
             results[f"the installation of {FRAMEWORKS[name].package}"] = False
     for title, has_passed in results.items():
         print(f"{'passed' if has_passed else 'FAILED'}  {title}")
     return 0 if all(results.values()) else 1
+
+
+@cache
+def _wheel_for(python: str, parent: Path) -> Path:
+    folder = parent / Path(python).name
+    _uv("build", "--wheel", "--python", python, "--out-dir", folder, ROOT)
+    (wheel,) = folder.glob("*.whl")
+    return wheel
 
 
 def _test_framework(name: str, wheel: Path, *, matrix: bool) -> Iterator[tuple[str, bool]]:
@@ -70,7 +78,7 @@ def _test_framework(name: str, wheel: Path, *, matrix: bool) -> Iterator[tuple[s
     all_files = [SCENARIOS, TESTS / "test_users.py", *sorted(TESTS.glob(f"test_{name}*.py"))]
     run_tests = partial(_run_tests, name, wheel.parent)
 
-    python = _new_environment(wheel.parent / f"{name}-newest")
+    python = _new_environment(wheel.parent / f"{name}-newest", framework.python)
     _install(python, package)  # first, so that mnemesh cannot hold it back
     newest = _release_of(python, package)
     _install(python, newest, *needed)
@@ -84,7 +92,7 @@ def _test_framework(name: str, wheel: Path, *, matrix: bool) -> Iterator[tuple[s
         title = f"{newest}, with {_release_of(python, tracer)} started {order} the adapter"
         yield run_tests(title, python, [f"--tracing={order}", SCENARIOS, TESTS / "test_tracing.py"])
 
-    python = _new_environment(wheel.parent / f"{name}-lowest")
+    python = _new_environment(wheel.parent / f"{name}-lowest", framework.python)
     _install(python, *_lowest_releases(framework), *needed)
     yield run_tests(_release_of(python, package), python, all_files)
 
@@ -98,9 +106,9 @@ def _lowest_releases(framework: Framework) -> list[str]:
     return [re.sub(r">=([^,]+).*", r"==\1", each) for each in declared]
 
 
-def _new_environment(folder: Path) -> Path:
+def _new_environment(folder: Path, python: str) -> Path:
     """Returns its interpreter."""
-    _uv("venv", "--python", sys.executable, folder)
+    _uv("venv", "--python", python, folder)
     return folder / "bin" / "python"
 
 

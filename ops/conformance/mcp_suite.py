@@ -15,7 +15,7 @@ HERE: Final = Path(__file__).parent
 SUITE: Final = "@modelcontextprotocol/conformance@0.1.16"
 CLIENT: Final = "undici@7.30.5"
 """The HTTP client to which `authorize.mjs` adds the token."""
-OLDEST_NODE_JS: Final = 22
+OLDEST_NODE_JS: Final = 26
 
 
 def check_tools() -> None:

@@ -42,8 +42,7 @@ def fetch_tests(source: str, folder: Path) -> Path:
     subprocess.run(command, check=True)
     (archive,) = place.iterdir()
     with tarfile.open(archive) as packed:
-        packed.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
-        packed.extractall(place)
+        packed.extractall(place, filter="data")
     (tests,) = place.glob("*/tests")
     return tests
 

@@ -40,7 +40,7 @@ def main() -> int:
     try:
         import atheris
     except ModuleNotFoundError:
-        parser.error("atheris is only available for Python 3.11 to 3.13 on x86-64 Linux")
+        parser.error("atheris is only available on x86-64 Linux")
     with atheris.instrument_imports(include=TARGETS[options.target][1]):
         target = importlib.import_module(f"ops.fuzz.{options.target}")
     corpus = FOLDER / options.target

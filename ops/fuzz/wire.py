@@ -181,7 +181,12 @@ def _envelopes(value: Any) -> Iterator[dict[str, Any]]:
 
 def _records() -> Iterator[tuple[str, msgspec.Struct]]:
     stamped: dict[str, Any] = {"hlc": _STAMP, "origin": _ID}
-    common = stamped | {"project": _ID, "agent_epoch": 1, "project_epoch": 1, "nonce": _ID}
+    common: dict[str, Any] = stamped | {
+        "project": _ID,
+        "agent_epoch": 1,
+        "project_epoch": 1,
+        "nonce": _ID,
+    }
     diff = records.DiffBody(
         **common,
         kind="add",

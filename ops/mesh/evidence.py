@@ -11,7 +11,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 import asyncpg
@@ -22,8 +22,6 @@ from gossip.cores.profile import Profile
 from ops.mesh.nodes import Node
 from storage.postgres.data_folder import DATABASE, ROLE
 from storage.postgres.embedded import PORT
-
-T = TypeVar("T")
 
 _TABLES = """
 SELECT c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -57,7 +55,7 @@ def await_value(
     return _connected(node, poll)
 
 
-def _connected(node: Node, work: Callable[[asyncpg.Connection], Awaitable[T]]) -> T:
+def _connected[T](node: Node, work: Callable[[asyncpg.Connection], Awaitable[T]]) -> T:
     async def connected() -> T:
         connection = await asyncpg.connect(
             host=str(node.socket_dir),

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from rich.console import Console
 from rich.markup import escape
@@ -27,8 +27,6 @@ PAUSE_S: Final = 0.1
 AT_ONCE: Final = 6
 """Nodes that start or are fed at a time, so that none of a large mesh misses its deadline."""
 _LABEL: Final = re.compile(r'(\w+)="([^"]*)"')
-
-T = TypeVar("T")
 
 
 class NotInTime(Exception):
@@ -94,7 +92,7 @@ class MeshRun:
         """Update `resident_max`."""
         self.resident_max = max(self.resident_max, residents)
 
-    def each(self, work: Callable[[Node], T], nodes: Sequence[Node] | None = None) -> list[T]:
+    def each[T](self, work: Callable[[Node], T], nodes: Sequence[Node] | None = None) -> list[T]:
         """Run `work` on all nodes, several at a time; returns the results in node order.
 
         `stopping` is set when the run is interrupted; long work must check it.

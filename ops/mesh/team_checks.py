@@ -33,7 +33,10 @@ def check_small_team(mesh: MeshRun) -> None:
             for node, (question, text) in zip(mesh.nodes, FACTS.items(), strict=False)
         ]
         pairs = [
-            (node, *rest) for home, *rest in written for node in mesh.nodes if node is not home
+            (node, memory, question)
+            for home, memory, question in written
+            for node in mesh.nodes
+            if node is not home
         ]
 
         def copies() -> int:

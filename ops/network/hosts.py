@@ -16,15 +16,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import yaml
 
 from ops.mesh.api import Api
 from ops.mesh.nodes import COMMAND, ROOT, NodeFailed, await_exit, compile_kernels, processes_below
 from ops.network.namespaces import Namespace, check_support
-
-T = TypeVar("T")
 
 PUBLIC: Final = "198.51.100"  # reserved for documentation
 GOSSIP_PORT: Final = 3851
@@ -244,13 +242,13 @@ def open_network() -> Iterator[Network]:
             network.close()
 
 
-def on_each(hosts: Iterable[Host], work: Callable[[Host], T]) -> list[T]:
+def on_each[T](hosts: Iterable[Host], work: Callable[[Host], T]) -> list[T]:
     """Do something on several hosts at once."""
     with ThreadPoolExecutor() as pool:
         return list(pool.map(work, hosts))
 
 
-def until(condition: Callable[[], T | None], what: str, seconds: float = WAIT_S) -> T:
+def until[T](condition: Callable[[], T | None], what: str, seconds: float = WAIT_S) -> T:
     """The first true value of `condition`. Raises TimeoutError."""
     deadline = time.monotonic() + seconds
     while not (value := condition()):

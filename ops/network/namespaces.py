@@ -7,7 +7,6 @@ root, iproute2 and nftables. `python -m ops.network.namespaces` says whether all
 
 from __future__ import annotations
 
-import ctypes
 import os
 import shutil
 import subprocess
@@ -16,7 +15,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-CLONE_NEWNET: Final = 0x4000_0000
 CURRENT: Final = "/proc/thread-self/ns/net"
 NAT: Final = """
 table ip nat {
@@ -39,7 +37,7 @@ class Namespace:
 
     def __init__(self) -> None:
         with _returning():
-            _libc("unshare", CLONE_NEWNET)
+            os.unshare(os.CLONE_NEWNET)
             self._descriptor = os.open(CURRENT, os.O_RDONLY)
         self.ip("link set lo up")
 
@@ -47,7 +45,7 @@ class Namespace:
     def entered(self) -> Iterator[None]:
         """Sockets and processes that this thread creates in the block belong to the namespace."""
         with _returning():
-            _libc("setns", self._descriptor, CLONE_NEWNET)
+            os.setns(self._descriptor, os.CLONE_NEWNET)
             yield
 
     def ip(self, *commands: str) -> None:
@@ -112,16 +110,9 @@ def _returning() -> Iterator[None]:
     finally:
         try:
             if os.fstat(home).st_ino != os.stat(CURRENT).st_ino:  # noqa: PTH116
-                _libc("setns", home, CLONE_NEWNET)
+                os.setns(home, os.CLONE_NEWNET)
         finally:
             os.close(home)
-
-
-def _libc(function: str, *arguments: int) -> None:
-    """`os.unshare` and `os.setns` need Python 3.12."""
-    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments):
-        code = ctypes.get_errno()
-        raise OSError(code, f"{function}: {os.strerror(code)}")
 
 
 if __name__ == "__main__":

@@ -9,9 +9,7 @@ from __future__ import annotations
 import random
 import re
 from collections.abc import Sequence
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 PROMPT_CHARS: Final = range(60, 320)
 REPLY_CHARS: Final = range(900, 2_300)
@@ -106,5 +104,5 @@ class ChatTexts:
             case _:
                 return self._pick(WORDS[kind])
 
-    def _pick(self, choices: Sequence[T]) -> T:
+    def _pick[T](self, choices: Sequence[T]) -> T:
         return choices[int(self._random.random() * len(choices))]

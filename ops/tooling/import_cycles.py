@@ -7,6 +7,7 @@ subject's operations need `Services`, which in turn holds that subject's state.
 from __future__ import annotations
 
 from graphlib import CycleError, TopologicalSorter
+from typing import Any
 
 from grimp import ImportGraph
 from importlinter import Contract, ContractCheck, fields, output
@@ -17,7 +18,7 @@ class NoCycles(Contract):
 
     packages = fields.ListField(subfield=fields.StringField())
 
-    def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:
+    def check(self, graph: ImportGraph, verbose: bool, **kwargs: Any) -> ContractCheck:
         imports = {
             module: graph.find_modules_directly_imported_by(module) - {module}
             for package in self.contract_options["packages"]

@@ -28,8 +28,7 @@ def fetch(package: dict[str, Any]) -> None:
         command = ["npm", "pack", "--silent", "--ignore-scripts", wanted]
         packed = subprocess.run(command, cwd=scratch, check=True, capture_output=True, text=True)
         with tarfile.open(Path(scratch) / packed.stdout.split()[-1]) as archive:
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
-            archive.extractall(scratch)
+            archive.extractall(scratch, filter="data")
         root = Path(scratch) / "package"
         for file in package["files"]:
             body = SOURCE_MAP.sub(b"", (root / file["from"]).read_bytes())

@@ -23,7 +23,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple, TypeVar
+from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 
@@ -35,8 +35,6 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import ledger
 from storage.rows.deletion.deletion_log import DeletionLog, Step
 from storage.rows.deletion.ledger import EntryRow
-
-T = TypeVar("T")
 
 FORMAT: Final = 1
 KEY_BYTES: Final = 32
@@ -350,7 +348,7 @@ class Keyring(DeletionLog):
             with self._transaction(), _sqlite_journal(self._path) as journal:
                 _wipe(journal)
 
-    def _unpacked(self, data: object, form: type[T]) -> T:
+    def _unpacked[T](self, data: object, form: type[T]) -> T:
         if not isinstance(data, bytes) or data[:4] != zlib.crc32(data[4:]).to_bytes(4, "big"):
             raise self._damaged()
         return msgspec.msgpack.decode(data[4:], type=form)

@@ -7,14 +7,11 @@ per posting only. The sources may have more rows hidden meanwhile, but must not 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
 
 from storage.cold.segment import COLUMNS, LOWEST_KEY, Rows, Segment, Sizes, blocks
-
-S = TypeVar("S", bound=Segment)
 
 
 class Merge:
@@ -30,7 +27,7 @@ class Merge:
         pairs = zip(self.sources, self._kept_rows, strict=True)
         return np.concatenate([each.keys[rows[each.classes[rows] == 0]] for each, rows in pairs])
 
-    def run(
+    def run[S: Segment](
         self,
         create: Callable[[Sizes], S],
         check: Callable[[], object] = lambda: None,

@@ -319,7 +319,11 @@ class Segment:
     def _checksums(self, posting_sums: NDArray[np.uint64]) -> NDArray[np.uint64]:
         sums = posting_sums + _hashed(self.centre.view(np.uint64)[np.newaxis, :])
         owners = _hashed(self.owners.view(np.uint64)).take(self.classes, mode="clip")
-        values = (self.keys, self.classes, *(getattr(self, name) for name in COLUMNS))
+        values: tuple[NDArray[Any], ...] = (
+            self.keys,
+            self.classes,
+            *(getattr(self, name) for name in COLUMNS),
+        )
         columns = (
             *(each.view(f"u{each.itemsize}") for each in values),
             *self.ids.T,

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import chain
 from operator import attrgetter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import numpy as np
@@ -60,7 +60,6 @@ class Owned(msgspec.Struct, frozen=True, gc=False, array_like=True):
     project_id: bytes | None
 
 
-T = TypeVar("T")
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final = msgspec.msgpack.Decoder(list[Resident])
 _OWNED_DECODER: Final = msgspec.msgpack.Decoder(list[Owned])
@@ -248,7 +247,7 @@ def has_any(chunk: bytes, ids: Set[bytes]) -> bool:
     return not ids.isdisjoint(chain.from_iterable(owners))
 
 
-def _decoded(chunk: bytes | memoryview, decoder: msgspec.msgpack.Decoder[T]) -> T:
+def _decoded[T](chunk: bytes | memoryview, decoder: msgspec.msgpack.Decoder[T]) -> T:
     try:
         return decoder.decode(chunk)
     except msgspec.MsgspecError as error:

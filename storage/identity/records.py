@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import hashlib
 from functools import cache
-from typing import Annotated, Any, Final, Literal, TypeAlias, TypeVar
+from typing import Annotated, Any, Final, Literal, TypeAlias
 
 import msgpack
 import msgspec
@@ -300,16 +300,13 @@ class SignedRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 _ENCODER: Final = msgspec.msgpack.Encoder(order="sorted")
 
-R = TypeVar("R", bound=msgspec.Struct)
-T = TypeVar("T")
 
-
-def or_unset(value: T | None) -> T | UnsetType:
+def or_unset[T](value: T | None) -> T | UnsetType:
     """`value`, or UNSET for None, so that the field is omitted from the record."""
     return UNSET if value is None else value
 
 
-def or_none(value: T | UnsetType) -> T | None:
+def or_none[T](value: T | UnsetType) -> T | None:
     """The reverse of `or_unset`."""
     return None if value is UNSET else value
 
@@ -325,7 +322,7 @@ def encode(record: msgspec.Struct) -> bytes:
         raise NonCanonical("the record cannot be written in canonical form") from error
 
 
-def decode(data: bytes, kind: type[R], *, max_bytes: int = MAX_BYTES) -> R:
+def decode[R: msgspec.Struct](data: bytes, kind: type[R], *, max_bytes: int = MAX_BYTES) -> R:
     """Decode a record from canonical bytes, and check that each `Stamp8` is a valid timestamp.
 
     Raises InvalidRecord, NonCanonical.
@@ -446,7 +443,7 @@ def parse_signed(wire: bytes, *, max_bytes: int = MAX_BYTES) -> SignedRecord:
     return decode(wire, SignedRecord, max_bytes=max_bytes)
 
 
-def verify_record(wire: bytes, kind: type[R], domain: bytes, public: bytes) -> R:
+def verify_record[R: msgspec.Struct](wire: bytes, kind: type[R], domain: bytes, public: bytes) -> R:
     """The record in `wire`. Raises BadSignature, InvalidRecord, NonCanonical."""
     signed = parse_signed(wire)
     if not verified(public, domain, signed.b, signed.s):

@@ -18,16 +18,13 @@ import contextlib
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar, TypeVarTuple, Unpack
+from typing import Any, Unpack
 
 import outcome
 import trio
 import uvloop
 
 from storage.errors import Unavailable
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 START_TIMEOUT = 10.0
 """Seconds for the loop to start."""
@@ -178,7 +175,9 @@ class AsyncioThread:
             with contextlib.suppress(RuntimeError):
                 loop.call_soon_threadsafe(fn, *args)
 
-    def call_blocking(self, fn: Callable[[Unpack[Ts]], Coroutine[Any, Any, T]], *args: *Ts) -> T:
+    def call_blocking[T, *Ts](
+        self, fn: Callable[[Unpack[Ts]], Coroutine[Any, Any, T]], *args: *Ts
+    ) -> T:
         """As `call`, for code that cannot await; blocks the calling thread, any but the loop's."""
         if threading.current_thread() is self._thread:
             raise RuntimeError("the asyncio thread cannot wait for itself")
@@ -193,7 +192,7 @@ class AsyncioThread:
         return future.result()
 
     @trio.lowlevel.enable_ki_protection  # or the result would wake a later wait of the task
-    async def call(self, fn: Callable[[Unpack[Ts]], Awaitable[T]], *args: *Ts) -> T:
+    async def call[T, *Ts](self, fn: Callable[[Unpack[Ts]], Awaitable[T]], *args: *Ts) -> T:
         """Run `await fn(*args)` on the loop. Called from trio.
 
         A cancellation of the trio task cancels the asyncio task and waits for its end; if `fn`
@@ -239,7 +238,7 @@ class AsyncioThread:
 
     # -- loop to trio -------------------------------------------------------------------------
 
-    async def to_trio(self, fn: Callable[[Unpack[Ts]], Awaitable[T]], *args: *Ts) -> T:
+    async def to_trio[T, *Ts](self, fn: Callable[[Unpack[Ts]], Awaitable[T]], *args: *Ts) -> T:
         """Run `await fn(*args)` as a task of the bound nursery. Called on the loop.
 
         A cancellation of the asyncio task cancels the trio task and waits for its end. Raises

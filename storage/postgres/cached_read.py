@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 import trio
 
 from storage.postgres.pool import Database, Tx
 
-T = TypeVar("T")
 
-
-class CachedRead(Generic[T]):
+class CachedRead[T]:
     """The result of `work`, one query. Deleted rows may stay in it until the next other write."""
 
     def __init__(self, db: Database, work: Callable[[Tx], Awaitable[T]], *tables: str) -> None:

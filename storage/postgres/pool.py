@@ -28,7 +28,7 @@ from contextvars import ContextVar
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar
+from typing import Any, Concatenate, Final, Protocol
 from weakref import WeakValueDictionary
 
 import asyncpg
@@ -61,8 +61,6 @@ from storage.settings import DatabaseSettings
 
 log = logging.getLogger(__name__)
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 BEGIN = "BEGIN"
 BEGIN_READ = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
@@ -99,7 +97,7 @@ class Record(Protocol):
     def __len__(self) -> int: ...
 
 
-async def _translated(call: Callable[..., Awaitable[T]], *args: Any, **kwargs: Any) -> T:
+async def _translated[T](call: Callable[..., Awaitable[T]], *args: Any, **kwargs: Any) -> T:
     """Call the driver and translate its errors.
 
     asyncpg raises for a lost connection when the method is called, not when it is awaited.
@@ -115,7 +113,7 @@ async def _translated(call: Callable[..., Awaitable[T]], *args: Any, **kwargs: A
     raise failure
 
 
-async def _statement(call: Callable[..., Awaitable[T]], *args: Any) -> T:
+async def _statement[T](call: Callable[..., Awaitable[T]], *args: Any) -> T:
     """As `_translated`; a background task then waits for running searches before it continues."""
     result = await _translated(call, *args)
     foreground = PAUSES_FOR.get()
@@ -295,7 +293,7 @@ class Database:
         if self.fault is not None and self.fault.code == NoSpace.code:
             raise NoSpace
 
-    async def transact(
+    async def transact[**P, T](
         self,
         work: Callable[Concatenate[Tx, P], Awaitable[T]],
         *args: P.args,
@@ -322,7 +320,7 @@ class Database:
         finally:
             self.writes += 1
 
-    async def read(
+    async def read[**P, T](
         self,
         work: Callable[Concatenate[Tx, P], Awaitable[T]],
         *args: P.args,
@@ -333,7 +331,7 @@ class Database:
             self._retry, partial(self._attempt, True, lambda tx: work(tx, *args, **kwargs))
         )
 
-    async def on_loop(self, work: Callable[[Tx], Awaitable[T]], *, readonly: bool = False) -> T:
+    async def on_loop[T](self, work: Callable[[Tx], Awaitable[T]], *, readonly: bool = False) -> T:
         """As `transact` or `read`, for a caller in the asyncio thread; not counted in `writes`."""
         return await self._retry(partial(self._attempt, readonly, work))
 
@@ -360,7 +358,7 @@ class Database:
         """
         await self.asyncio_thread.call(self._maintain, query.text)
 
-    async def read_committed(
+    async def read_committed[**P, T](
         self,
         work: Callable[Concatenate[Tx, P], Awaitable[T]],
         *args: P.args,
@@ -379,7 +377,7 @@ class Database:
         """The number of open and of idle connections."""
         return self._pool.get_size(), self._pool.get_idle_size()
 
-    async def _retry(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def _retry[T](self, work: Callable[[], Awaitable[T]]) -> T:
         begun = time.perf_counter()
         retries = 0
         is_ok = False
@@ -400,11 +398,11 @@ class Database:
             if self.on_transaction is not None:
                 self.on_transaction(time.perf_counter() - begun, retries, is_ok)
 
-    async def _outside_transaction(self, work: Callable[[Tx], Awaitable[T]]) -> T:
+    async def _outside_transaction[T](self, work: Callable[[Tx], Awaitable[T]]) -> T:
         async with self._read_limit(), self._connection() as connection:
             return await work(Tx(connection))
 
-    async def _attempt(self, readonly: bool, work: Callable[[Tx], Awaitable[T]]) -> T:
+    async def _attempt[T](self, readonly: bool, work: Callable[[Tx], Awaitable[T]]) -> T:
         limit = self._read_limit() if readonly else nullcontext()
         async with limit, self._connection() as connection:
             await _translated(connection.execute, BEGIN_READ if readonly else BEGIN)
@@ -516,7 +514,7 @@ async def _commit_transaction(connection: asyncpg.Connection) -> None:
         raise DatabaseError("a unit of work went on after a statement had failed")
 
 
-async def _commit(call: Callable[..., Awaitable[T]], *args: Any) -> T:
+async def _commit[T](call: Callable[..., Awaitable[T]], *args: Any) -> T:
     """Call a method that commits and await its result even when cancelled.
 
     Raises CommitUnknown when the connection is lost meanwhile.
@@ -530,7 +528,7 @@ async def _commit(call: Callable[..., Awaitable[T]], *args: Any) -> T:
     raise unknown
 
 
-async def _shielded(work: Awaitable[T]) -> T:
+async def _shielded[T](work: Awaitable[T]) -> T:
     """The result of `work`, awaited even when this task is cancelled."""
     task = asyncio.ensure_future(work)
     while not task.done():

@@ -22,7 +22,7 @@ from functools import cache, lru_cache, wraps
 from hashlib import blake2b
 from itertools import accumulate, chain
 from sys import getsizeof
-from typing import Any, Final, ParamSpec, TypeVar, cast
+from typing import Any, Final, cast
 from weakref import WeakValueDictionary
 
 import Stemmer
@@ -30,9 +30,6 @@ import Stemmer
 from storage.kernels.tally import Tally, encode_piece
 from storage.model import compose
 from storage.text.spellings import bases, fold, with_digraphs, without_loose_marks
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 FULL_TEXT_BYTES: Final = 1 << 18
 """Bytes of a text that full-text search covers; a tsvector has at most 1 MiB."""
@@ -136,14 +133,14 @@ def on_clear_caches(clear: Callable[[], None]) -> None:
     _cache_clearers.append(clear)
 
 
-def text_cache(function: Callable[P, T], size: int = TEXT_CACHE_SIZE) -> Callable[P, T]:
+def text_cache[**P, T](function: Callable[P, T], size: int = TEXT_CACHE_SIZE) -> Callable[P, T]:
     """An LRU cache for a function of a short text or a word, which `clear_caches` empties."""
     cached = lru_cache(size)(function)
     on_clear_caches(cached.cache_clear)
     return cast("Callable[P, T]", cached)
 
 
-def verdict_cache(function: Callable[P, T]) -> Callable[P, T]:
+def verdict_cache[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """A cache for a function that judges texts, and whose result has nothing of them.
 
     It keeps only the hash of the arguments, so that no text outlives its memory here. They must be

@@ -117,7 +117,8 @@ def test_wheels_install_without_a_compiler(clone: Path, tmp_path: Path) -> None:
 def beside_crewai(clone: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The folder of an application whose environment got CrewAI first, and then mnemesh."""
     folder = tmp_path_factory.mktemp("application")
-    shell(f"{NEW_ENVIRONMENT}{UV} pip install crewai 'mcp<2'\npip freeze > before.txt", folder)
+    environment = f"{UV} venv --seed --python 3.13 venv\n. venv/bin/activate\n"  # CrewAI's newest
+    shell(f"{environment}{UV} pip install crewai 'mcp<2'\npip freeze > before.txt", folder)
     command = blocks(clone / "docs/guides/developers/install.md", "In an existing environment")[0]
     shell(f". venv/bin/activate\n{command.replace('/path/to/clone', str(clone))}", folder)
     return folder

@@ -25,7 +25,7 @@ def resolve(requirements: list[str], options: str, folder: Path) -> list[str]:
     return shell(command, folder).split()
 
 
-@pytest.mark.parametrize("python", ["3.11", "3.14"])
+@pytest.mark.parametrize("python", ["3.13", "3.15"])
 @pytest.mark.parametrize(
     "platform", ["x86_64-manylinux_2_28", "aarch64-manylinux_2_28", "aarch64-apple-darwin"]
 )

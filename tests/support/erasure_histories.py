@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import mkdtemp
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import patch
 
 import numpy as np
@@ -51,7 +51,6 @@ from tests.support.erasure_steps import forged_messages
 from tests.support.memory import FakeEmbedder, World
 from tests.support.postgres import USED
 
-T = TypeVar("T")
 BATCH_ROWS = 2
 USERS = ("ann@example.org", "bob@example.org")
 MODEL = FakeEmbedder.model_id
@@ -61,7 +60,7 @@ class Interrupted(Exception):
     """Ends a step early."""
 
 
-def pick(things: Iterable[T], n: int) -> T:
+def pick[T](things: Iterable[T], n: int) -> T:
     """The n-th thing, counted in a circle. Raises Interrupted when there is none."""
     if not (listed := list(things)):
         raise Interrupted

@@ -55,7 +55,8 @@ async def compiled_project(folder: Path, npm: str, sources: Mapping[str, str]) -
     for name, text in sources.items():
         (project / name).write_text(text)
     tools = source / "node_modules"
-    options = {"strict": True, "module": "nodenext", "lib": ["es2022"], "skipLibCheck": True}
+    options = {"strict": True, "module": "nodenext", "lib": ["es2025"], "skipLibCheck": True}
+    options["types"] = ["node"]
     options["typeRoots"] = [str(tools / "@types")]
     (project / "tsconfig.json").write_text(json.dumps({"compilerOptions": options}))
     await run(project, tools / ".bin" / "tsc")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 from msgspec import structs
@@ -25,7 +25,6 @@ ORIGIN = b"\xfe" * 16
 PROJECT = b"p" * 16
 NEAR = (1.0, 0.0)
 FAR = (0.0, 1.0)
-E = TypeVar("E")
 
 
 def at(ms: int = 0) -> Moment:
@@ -106,7 +105,7 @@ def walk(seed: int = 1, settings: GossipSettings | None = None) -> Walk:
     return Walk(SELF, settings or GossipSettings(), random.Random(seed))
 
 
-def only(effects: Iterable[OutEvent], kind: type[E]) -> list[E]:
+def only[E](effects: Iterable[OutEvent], kind: type[E]) -> list[E]:
     return [effect for effect in effects if isinstance(effect, kind)]
 
 

@@ -25,8 +25,7 @@ from tests.upgrade.replay import COMMITS, RELEASES, Caller, run_import, until
 
 def unpack(commit: str, folder: Path) -> Path:
     with tarfile.open(RELEASES / commit / "workspaces.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # since Python 3.11.4
-        archive.extractall(folder)
+        archive.extractall(folder, filter="tar")
     return folder
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import compress, count
-from typing import Final, TypeVar
+from typing import Final
 
 from gossip.cores import comparison
 from gossip.cores.comparison import LAST_ID, Comparisons, Progress, Range
@@ -21,8 +21,6 @@ from storage.rows.mesh import held_versions
 
 TURN_MS: Final = 20_000
 """After this time a comparison pauses, so that the link's deletions are pulled in between."""
-
-Answer = TypeVar("Answer", Compared, Offers)
 
 
 class Postponed(Exception):
@@ -116,7 +114,9 @@ class Comparer:
         await self._transfers.obtain(self._channel.peer_id, [*diff_ids], take)
         return len(await read(held_versions.missing, versions))
 
-    async def _ask(self, request: Compare | Holdings, expected: type[Answer]) -> Answer:
+    async def _ask[Answer: (Compared, Offers)](
+        self, request: Compare | Holdings, expected: type[Answer]
+    ) -> Answer:
         if self._replica.mono_ms() > self._turn_ends_ms:
             raise Postponed(0)
         with self.answers.expecting():

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 import trio
 
@@ -17,8 +17,6 @@ from storage.postgres.database_errors import DatabaseUnavailable
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
-P = ParamSpec("P")
 
 PAUSES_S: Final = (0.1, 0.2, 0.5, 1.0, 2.0, 2.0, 4.0, 4.0, 8.0, 8.0)
 
@@ -28,7 +26,9 @@ def is_busy(error: BaseException) -> bool:
     return isinstance(error, DatabaseUnavailable) and not isinstance(error, OUTAGES)
 
 
-async def retry_if_busy(work: Callable[P, Awaitable[T]], *args: P.args, **kwargs: P.kwargs) -> T:
+async def retry_if_busy[**P, T](
+    work: Callable[P, Awaitable[T]], *args: P.args, **kwargs: P.kwargs
+) -> T:
     """The result of `work`, which must be safe to repeat. Raises the error of the 11th attempt."""
     for pause_s in PAUSES_S:
         try:

@@ -10,7 +10,6 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 import trio
 
@@ -24,10 +23,8 @@ from storage.model import Hlc, NodeId, ProjectId
 REPLY_S = 20.0
 QUEUE_SIZE = 4
 
-A = TypeVar("A")
 
-
-class PendingReplies(Generic[A]):
+class PendingReplies[A]:
     """The replies to one kind of request over one link."""
 
     def __init__(self) -> None:

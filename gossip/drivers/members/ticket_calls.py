@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Final
 
 from gossip.drivers.links.first_contact import NoContact, call, prove
 from gossip.wire.first_contact import Check, Offer, Redeem, Refused, Ticket, Welcome
 from storage.errors import Conflict, Forbidden
 from storage.identity.keyring import NodeIdentity
 from storage.model import NodeId
-
-R = TypeVar("R", Offer, Welcome)
 
 REFUSALS: Final = {
     "unknown": "the inviting node does not know this ticket",
@@ -39,7 +37,9 @@ async def redeem_ticket(ticket: Ticket, identity: NodeIdentity, address: str) ->
     return await _ask(ticket, request, Welcome)
 
 
-async def _ask(ticket: Ticket, request: Check | Redeem, expected: type[R]) -> R:
+async def _ask[R: (Offer, Welcome)](
+    ticket: Ticket, request: Check | Redeem, expected: type[R]
+) -> R:
     try:
         reply = await call(ticket.addresses, ticket.node, request)
     except NoContact as error:

@@ -307,7 +307,7 @@ async def move_agent(call: Call, given: MoveInput) -> Reply[JsonObject]:
 
 async def move_lines(
     agent: MovingAgent, *parts: AsyncIterator[Sequence[msgspec.Struct]]
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """A moving agent as JSON Lines: the input of `adopt_agent`, its rows, and their count."""
     profile = agent.profile
     first = {

@@ -241,7 +241,8 @@ def _new_lines(
 ) -> Iterator[dict[str, Any]]:
     """Yield the lines that `listed` lacks and add them to it: memories, and one for each node."""
     if listed.nodes:  # the first entry is the queried node
-        page = node.call_long(Api.search_subject, **wanted | {"limit": 1})
+        first_only: dict[str, Any] = wanted | {"limit": 1}
+        page = node.call_long(Api.search_subject, **first_only)
         if listed.is_of_another(page["node_id"]):
             raise Failure("the list was created on another node; continue there")
         members = page["not_searched"]
@@ -284,7 +285,7 @@ def _pages(
     node: Node, wanted: dict[str, Any], member: str | None, cursor: str | None, limit: int
 ) -> Iterator[dict[str, Any]]:
     for _ in count() if member is None else range(MAX_PAGES):
-        place = {"node_id": member, "cursor": cursor, "limit": limit}
+        place: dict[str, Any] = {"node_id": member, "cursor": cursor, "limit": limit}
         page = node.call_long(Api.search_subject, **wanted | place)
         yield page
         cursor = page.get("nextCursor")

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -31,8 +31,6 @@ NEWEST_READ: Final = 50
 """The newest memories that are read."""
 NEWEST_SHOWN: Final = 12
 """The newest memories that are shown."""
-
-Said = TypeVar("Said", Resident, Memory)
 
 
 class Opening(NamedTuple):
@@ -122,7 +120,9 @@ def recent_entries(entries: Entries, newest: Iterable[Resident]) -> list[Entry]:
     return found
 
 
-def _without_recurring(newest_first: Sequence[Said], least: int) -> list[Said]:
+def _without_recurring[Said: (Resident, Memory)](
+    newest_first: Sequence[Said], least: int
+) -> list[Said]:
     """Of `least` or more messages of one shape (see `recurring.py`), only the newest stays."""
     shapes = [traits_of(each.content)[0] // SHAPE for each in newest_first]
     counts = Counter(shapes)

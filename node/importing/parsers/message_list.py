@@ -41,7 +41,9 @@ def read(conversation: dict[str, Any], file: SourceFile) -> Iterator[ReadResult]
     title = next((name for name in names if isinstance(name, str)), None)
     if isinstance(channel, dict) and isinstance(channel.get("name"), str):
         title = channel["name"]
-    seen = ({} if _is_notice(each) else _with_embeds(each) for each in conversation["messages"])
+    seen: Iterator[Any] = (
+        {} if _is_notice(each) else _with_embeds(each) for each in conversation["messages"]
+    )
     yield from turns(seen, file, title=title, is_personal=_is_personal(conversation))
 
 

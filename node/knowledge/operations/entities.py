@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Annotated, Concatenate, Final, Literal, ParamSpec, TypeAlias
+from typing import Annotated, Concatenate, Final, Literal, TypeAlias
 
 from msgspec import structs
 from pydantic import Field
@@ -57,7 +57,6 @@ from storage.rows.knowledge.graphs import Graphs
 from storage.rows.knowledge.outlines import EntitySummary, SlotSummary
 from storage.text.entity_names import ENTITY_TYPES, canonical
 
-P = ParamSpec("P")
 MAX_PINNED: Final = 200
 GRAPH_READ: Final = Options(rate="recall", reach="within", reads_only=True, place="reader")
 """The options of an operation that reads the knowledge graph."""
@@ -348,7 +347,7 @@ class AliasList(CamelResult):
     items: list[AliasInfo]
 
 
-async def read_graph(
+async def read_graph[**P, R](
     call: Call,
     given: GraphInput,
     work: Callable[Concatenate[Tx, Graphs, P], Awaitable[R]],

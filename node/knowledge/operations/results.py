@@ -6,7 +6,7 @@ In these results an attribute is a value of a claim, and a dependency is a link.
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from msgspec import UNSET, structs
 
@@ -20,10 +20,8 @@ from storage.rows.knowledge.outlines import EntitySummary
 from storage.rows.knowledge.proposals import APPLIED, REJECTED, Proposal
 from storage.rows.memory.sessions import Session
 
-S = TypeVar("S", bound=Result)
 
-
-def from_row(kind: type[S], row: object, /, **others: Any) -> S:
+def from_row[S: Result](kind: type[S], row: object, /, **others: Any) -> S:
     """A result whose fields, except `others`, are the row's fields of the same name."""
     names = (name for name in kind.__struct_fields__ if name not in others)
     return kind(**{name: _public(getattr(row, name)) for name in names}, **others)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Annotated, Any, ClassVar, TypeAlias, TypeVar, get_args
+from typing import Annotated, Any, ClassVar, TypeAlias, get_args
 
 import msgspec
 from msgspec import UNSET
@@ -24,7 +24,6 @@ from node.knowledge.operations.ontology import (
     change_ontology,
 )
 
-S = TypeVar("S", bound=Result)
 PredicateName: TypeAlias = Annotated[Name, described(enum=[*get_args(Predicate)])]
 
 
@@ -179,7 +178,7 @@ def _change(operation: str, given: GraphInput, **payload: Any) -> ChangeInput:
     )
 
 
-async def _apply(call: Call, change: ChangeInput, kind: type[S]) -> S:
+async def _apply[S: Result](call: Call, change: ChangeInput, kind: type[S]) -> S:
     return msgspec.convert((await change_ontology.handler(call, change)).result, kind)
 
 

@@ -6,7 +6,7 @@ Ids of memories and projects are UUID text, of nodes hex; agents and projects ar
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import UNSET, structs
 
@@ -79,9 +79,6 @@ class MemoryInfo(RowFields):
     foreign: bool  # it was written on another node
     # a copy that its author may have deleted; set until this node has caught up with its peers
     unconfirmed: Omittable[bool] = UNSET
-
-
-Info = TypeVar("Info", bound=MemoryInfo)
 
 
 class Neighbour(MemoryInfo, kw_only=True):
@@ -196,7 +193,9 @@ def memory_info(services: Services, memory: Memory) -> MemoryInfo:
     return _described(MemoryInfo, services, memory)
 
 
-def _described(kind: type[Info], services: Services, memory: Memory, **own: Any) -> Info:
+def _described[Info: MemoryInfo](
+    kind: type[Info], services: Services, memory: Memory, **own: Any
+) -> Info:
     """A memory as a result of this `kind`, whose further fields are `own`."""
     agents = services.agents
     is_copy = memory.origin_node != services.local.node_id

@@ -331,7 +331,7 @@ async def export_memories(call: Call, given: ExportInput) -> Reply[ExportLine]:
     return Reply(stream=_export_lines(call, own), media_type=NDJSON)
 
 
-async def _export_lines(call: Call, agent: AgentProfile) -> AsyncGenerator[bytes, None]:
+async def _export_lines(call: Call, agent: AgentProfile) -> AsyncGenerator[bytes]:
     call.set_database_caller()  # another task streams the response
     async for rows in reads.export(call.services.index, agent):
         call.current(agent.id)  # raises when the credential was revoked meanwhile

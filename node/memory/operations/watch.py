@@ -83,14 +83,14 @@ def _deliveries(
         name = b"removal" if isinstance(each, RemovedMemory) else b"memory"
         return b"id: %d\nevent: %b\ndata: %b\n\n" % (each.seq, name, data(each))
 
-    async def lines() -> AsyncGenerator[bytes, None]:
+    async def lines() -> AsyncGenerator[bytes]:
         first = Subscribed(True, feed.after, feed.missed or UNSET, given.removals or UNSET)
         yield encode(first) + b"\n"
         while True:
             found = await feed.read(PAGE, KEEP_ALIVE_S)
             yield b"".join(data(each) + b"\n" for each in found) or b"\n"
 
-    async def events() -> AsyncGenerator[bytes, None]:
+    async def events() -> AsyncGenerator[bytes]:
         missed = b',"missed":%d' % feed.missed if feed.missed else b""
         yield b'event: watching\ndata: {"after":%d%b}\n\n' % (feed.after, missed)
         while True:

@@ -433,7 +433,7 @@ async def remember(call: Call, given: RememberInput) -> Stored:
     return _with_scrubbed(result, draft)
 
 
-def _with_scrubbed(result: T, draft: Draft) -> T:
+def _with_scrubbed[T](result: T, draft: Draft) -> T:
     """The result of a draft, which says if something was removed from it."""
     if draft.is_scrubbed and isinstance(result, RememberResult):
         return cast("T", structs.replace(result, scrubbed=True))
@@ -585,7 +585,7 @@ async def remember_batch(call: Call, given: BatchInput) -> list[Outcome]:
     return await store_items(call, given.memories, draft)
 
 
-async def store_items(
+async def store_items[T](
     call: Call, items: Sequence[T | MnemeshError], make: Callable[[T], Draft]
 ) -> list[Outcome]:
     """Store the unsaved memories from `make` in one commit; one outcome for each item, in order."""
@@ -596,7 +596,7 @@ async def store_items(
     return outcomes
 
 
-async def outcomes_of(
+async def outcomes_of[T](
     call: Call,
     items: Sequence[T | MnemeshError],
     make: Callable[[T], Draft],

@@ -396,7 +396,11 @@ def _check(context: IndexContext, draft: Draft) -> Draft:
         raise InvalidInput(f"position must be between 0 and {LAST_POSITION}")
     if draft.project_id is not None and draft.project_id not in context.access.current.projects:
         raise InvalidInput("project is not one of this node's projects")
-    normal = labels | {"type": kind, "tags": tags, "file_tags": normal_tags(draft.file_tags)}
+    normal: dict[str, Any] = labels | {
+        "type": kind,
+        "tags": tags,
+        "file_tags": normal_tags(draft.file_tags),
+    }
     changed = {name: value for name, value in normal.items() if value != getattr(draft, name)}
     return replace(draft, **changed) if changed else draft
 

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Final, TypeVar, cast, get_args
+from typing import Final, cast, get_args
 
 import trio
 from msgspec import structs
@@ -24,8 +24,6 @@ from node.privacy.operations.desk import OfficersDesk
 from node.privacy.operations.reach import PARTLY_SEEN, NodeReached, in_parts, officer_of, outcome
 from storage.model import NodeId
 from storage.rows.privacy.personal_texts import Entry, Section, Text, TextFilter
-
-A = TypeVar("A", bound=asks.Answer)
 
 SECTIONS: Final[tuple[Section, ...]] = get_args(Section)
 MAX_FETCHED: Final = 1_000
@@ -87,7 +85,7 @@ class Collection:
                 nursery.start_soon(list_member, source)
         self._entries = await trio.to_thread.run_sync(_in_order, listed)
 
-    async def texts(self) -> AsyncGenerator[list[tuple[Entry, Text, str]], None]:
+    async def texts(self) -> AsyncGenerator[list[tuple[Entry, Text, str]]]:
         """Each text with its entry and the name of its agent, in order."""
         for batch in self._batches():
             found = {}
@@ -97,14 +95,14 @@ class Collection:
                         found[source, text.id] = text, answer.agents.get(text.agent_id, "unknown")
             yield [(entry, *found[of, entry.id]) for entry, of in batch if (of, entry.id) in found]
 
-    async def memory_lines(self) -> AsyncGenerator[bytes, None]:
+    async def memory_lines(self) -> AsyncGenerator[bytes]:
         """The lines that an import reads."""
         for batch in self._batches():
             for source, whose in _by_source(batch).items():
                 if answer := await self._ask(source, asks.ExportMemories(whose), asks.Lines):
                     yield answer.data
 
-    async def record_lines(self) -> AsyncGenerator[bytes, None]:
+    async def record_lines(self) -> AsyncGenerator[bytes]:
         """The lines for a user's other rows, node by node."""
         for source in self.sources:
             start: int | None = 0
@@ -135,7 +133,7 @@ class Collection:
                     _fail(source, f"it has more than {MAX_ENTRIES:,} texts")
         return [] if source.has_failed else entries
 
-    async def _ask(self, source: Source, ask: asks.Ask, kind: type[A]) -> A | None:
+    async def _ask[A: asks.Answer](self, source: Source, ask: asks.Ask, kind: type[A]) -> A | None:
         call = self._call
         call.authority.check(call.credential)  # raises when it was revoked meanwhile
         if source.has_failed:

@@ -40,7 +40,7 @@ REVOKED: Final = "it was revoked from the project; see `mnemesh project wiped`"
 MAX_NODES: Final = 1_000
 MAX_WORDS: Final = 1_000
 
-Stream = AsyncGenerator[bytes, None]
+Stream = AsyncGenerator[bytes]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -189,7 +189,7 @@ class _Job(msgspec.Struct, frozen=True):
             yield b"".join(lines)
         yield self._node_lines()
 
-    async def _texts(self) -> AsyncGenerator[list[tuple[Entry, Text, str]], None]:
+    async def _texts(self) -> AsyncGenerator[list[tuple[Entry, Text, str]]]:
         async for texts in self.collection.texts():
             if self.mentions is None:
                 yield texts

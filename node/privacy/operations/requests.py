@@ -213,9 +213,9 @@ async def get_request(call: Call, given: RequestNumber) -> RequestDetails:
         )
         for erasure_id, each in zip(found.request.erasures, found.erasures, strict=True)
     ]
-    return RequestDetails(
-        **structs.asdict(_request_info(call, found.request)) | {"erasures": states}
-    )
+    fields = structs.asdict(_request_info(call, found.request))
+    fields["erasures"] = states
+    return RequestDetails(**fields)
 
 
 @operation(READERS, Route("GET", "/api/requests/{id}/letter", answers=(TEXT,)))

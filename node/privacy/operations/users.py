@@ -425,7 +425,7 @@ async def export_user(call: Call, given: ExportUserInput) -> Reply[ExportLine]:
     scopes = await _exported_scopes(call, given)
     ids = [one for user in scopes for one in await db.read(_memory_ids, user)]
 
-    async def lines() -> AsyncGenerator[bytes, None]:
+    async def lines() -> AsyncGenerator[bytes]:
         call.set_database_caller()  # another task streams the response
         for start in range(0, len(ids), MAX_IDS):
             call.authority.check(call.credential)  # raises when it was revoked meanwhile
@@ -450,7 +450,7 @@ async def export_user_records(call: Call, given: ExportUserInput) -> Reply[UserR
     scopes = await _exported_scopes(call, given)
     pages = [page for user in scopes for page in await db.read(user_records.planned, user)]
 
-    async def lines() -> AsyncGenerator[bytes, None]:
+    async def lines() -> AsyncGenerator[bytes]:
         call.set_database_caller()  # another task streams the response
         for tier, rids in pages:
             call.authority.check(call.credential)  # raises when it was revoked meanwhile

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 import trio
@@ -36,8 +36,6 @@ from storage.filters import NO_FILTERS, readable_agents
 from storage.model import NodeId, ProjectId, Resident, Visibility
 from storage.text.terms import text_terms
 from storage.words.bm25 import term_weights
-
-T = TypeVar("T")
 
 DECIDING_RANK: Final = 3
 """Rank of the local hit whose score decides whether `auto` queries members."""
@@ -254,7 +252,7 @@ async def _ask_members(
     return MeshAnswer(0, True, reason=found) if isinstance(found, str) else found
 
 
-async def _result_or_reason(deadline: float, work: Callable[[], Awaitable[T]]) -> T | str:
+async def _result_or_reason[T](deadline: float, work: Callable[[], Awaitable[T]]) -> T | str:
     """The result of the work, or the reason why it has none by the deadline."""
     try:
         with trio.move_on_at(deadline):

@@ -96,7 +96,7 @@ async def _delete_slice(
 
 async def _age_limits(
     context: IndexContext, policy: Policy, now: datetime
-) -> AsyncGenerator[tuple[Rule, AgeLimit], None]:
+) -> AsyncGenerator[tuple[Rule, AgeLimit]]:
     """Each rule with the cohorts that it decides about, a page of cohorts at a time."""
     if not policy.rules:
         return

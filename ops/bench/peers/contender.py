@@ -7,13 +7,12 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple, TypeAlias
 
 from node.embed.embedder import load_bundled, unit_rows
 from ops.bench.result import Timing
 from ops.bench.synthetic import Vectors
 
-T = TypeVar("T")
 MOST_CLIENTS: Final = 16
 
 
@@ -93,7 +92,7 @@ def store_in_threads(store: Callable[[Sequence[str]], object]) -> Store:
     return lambda groups, clients: _in_threads(store, groups, clients, len(groups[0]))
 
 
-def _in_threads(
+def _in_threads[T](
     work: Callable[[T], object], items: Sequence[T], clients: int, per: int = 1
 ) -> Timing:
     def timed(item: T) -> float:

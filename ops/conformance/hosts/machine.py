@@ -12,15 +12,13 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from ops.conformance.assistants.sandbox import Sandbox
 from ops.conformance.assistants.waiting import Stuck, wait_until
 from ops.conformance.hosts.model import Model
 from ops.conformance.hosts.servers import JsonServer
 from ops.mesh.nodes import await_exit
-
-S = TypeVar("S", bound=JsonServer)
 
 STOP_S: Final = 30
 
@@ -37,7 +35,7 @@ class Machine:
         self._stack = stack
         self.model = self.serve(Model)
 
-    def serve(self, kind: Callable[[], S]) -> S:
+    def serve[S: JsonServer](self, kind: Callable[[], S]) -> S:
         with self.sandbox.network.entered():
             return self._stack.enter_context(closing(kind()))
 

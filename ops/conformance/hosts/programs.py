@@ -17,7 +17,9 @@ from ops.mesh.nodes import ROOT
 INSTALLED: Final = ROOT / ".venv-hosts"
 TARBALL: Final = ROOT / "ops" / "typescript" / f"mnemesh-{VERSION}.tgz"
 PYTHON_OF_HERMES: Final = INSTALLED / "hermes" / "bin" / "python"
-NODE_FOR_OPENCLAW: Final = 24
+NODE_FOR_OPENCLAW: Final = 26
+OLDEST_PYTHON: Final = "3.11"
+"""The oldest that Hermes and the client support."""
 
 Programs = dict[str, Path]
 
@@ -31,13 +33,13 @@ def openclaw() -> Programs:
 
 @cache
 def hermes() -> Programs:
-    folder = _pip_install("hermes", "hermes-agent[slack]", "python-telegram-bot")
+    folder = _pip_install("hermes", OLDEST_PYTHON, "hermes-agent[slack]", "python-telegram-bot")
     return {"hermes": folder / "hermes"}
 
 
 @cache
 def litellm() -> Programs:
-    return {"litellm": _pip_install("litellm", "litellm[proxy]") / "litellm"}
+    return {"litellm": _pip_install("litellm", sys.executable, "litellm[proxy]") / "litellm"}
 
 
 @cache
@@ -75,11 +77,11 @@ def _npm_install(name: str, *packages: str) -> Path:
     return INSTALLED / name / "node_modules"
 
 
-def _pip_install(guide: str, *packages: str) -> Path:
+def _pip_install(guide: str, python: str, *packages: str) -> Path:
     """A new environment with the host, and then the client; returns the folder of its programs."""
     uv: list[str | Path] = [Path(sys.executable).with_name("uv"), "--quiet"]
     folder = INSTALLED / guide
-    subprocess.run([*uv, "venv", "--clear", "--seed", "-p", sys.executable, folder], check=True)
+    subprocess.run([*uv, "venv", "--clear", "--seed", "-p", python, folder], check=True)
     subprocess.run(
         [*uv, "pip", "install", "--compile-bytecode", "-p", folder, *packages], check=True
     )

@@ -179,7 +179,7 @@ export class Mnemesh {
     messages: readonly types.ChatMessage[],
     { signal, ...fields }: Options<types.AppendTurnsFields, "session" | "messages"> = {},
   ) {
-    if (fields.only_new) fields.idempotency_key ??= uniqueKey();
+    if (fields.only_new) fields.idempotency_key ??= crypto.randomUUID();
     return this.api.appendTurns({ ...fields, session, messages }, { signal });
   }
 
@@ -340,9 +340,4 @@ function promptText(prompt: Prompt): string {
 /** Makes a template literal show the `text`, instead of "[object Object]". */
 function printable<T extends { text: string }>(result: T): T {
   return Object.defineProperty(result, "toString", { value: () => result.text });
-}
-
-/** A key that no other call in a session has. It is no secret, and Node.js 18 has no global `crypto`. */
-function uniqueKey(): string {
-  return `${Date.now()}-${Math.random()}`;
 }

@@ -3,7 +3,6 @@
 // That also keeps erased texts from a busy program: the watch drops whatever has waited on this side,
 // and the node leaves out of the next connection what has been erased since.
 import { InvalidArgument, NodeUnavailable, ProtocolError, Refused } from "./errors.js";
-import { parseExactly } from "./exact-json.js";
 import { KEEP_ALIVE_MS, TRANSIENT, WATCH_ROUTE } from "./generated/routes.js";
 import type { MemoryInfo, WatchFields } from "./generated/types.js";
 import { LineStream } from "./line-stream.js";
@@ -259,7 +258,7 @@ function subjectsText(about: unknown): string | undefined {
 
 function parseLine(line: string): Fields {
   try {
-    return Object(parseExactly(line));
+    return Object(JSON.parse(line, withBigints));
   } catch {
     // Without the parser's error, which quotes the text.
     throw new ProtocolError("a line of the watch is not JSON");
@@ -269,4 +268,10 @@ function parseLine(line: string): Fields {
 function rateLimitPause({ body }: Refused): number {
   const untilEndMs = Number(body.retryAfter ?? 0) - Date.now();
   return Math.min(MAX_RATE_PAUSE_MS, Math.max(MIN_RATE_PAUSE_MS, untilEndMs));
+}
+
+/** A reviver that makes a bigint of an integer which a number cannot hold exactly. */
+function withBigints(_key: string, value: unknown, context?: { source?: string }): unknown {
+  const digits = context?.source ?? "";
+  return typeof value === "number" && !Number.isSafeInteger(value) && /^-?\d+$/.test(digits) ? BigInt(digits) : value;
 }

@@ -411,7 +411,8 @@ async def add_document(tx: Tx, erasure_id: str, document: DocumentRow) -> bool:
 async def documents(tx: Tx, erasure_id: str) -> list[DocumentRow]:
     """All documents of an erasure."""
     rows = await tx.fetch(SQL.documents, erasure_id=erasure_id)
-    return [DocumentRow(**dict(row, envelope=unpack(row["envelope"]))) for row in rows]
+    unpacked: list[dict[str, Any]] = [dict(row, envelope=unpack(row["envelope"])) for row in rows]
+    return [DocumentRow(**fields) for fields in unpacked]
 
 
 async def projects_of(tx: Tx, bounds: Bounds) -> list[ProjectId]:

@@ -341,7 +341,7 @@ class ScopedTable(msgspec.Struct, frozen=True):
 
 async def select_records(
     tx: Tx, query: Query, bounds: Bounds, size: int, constants: Mapping[str, Any]
-) -> AsyncGenerator[list[tuple[str, str]], None]:
+) -> AsyncGenerator[list[tuple[str, str]]]:
     """(record id, planned action) of all records of one tier, each once, in groups of `size`."""
     values = {
         "erasure_id": bounds.erasure_id,

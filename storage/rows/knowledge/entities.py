@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -17,8 +17,6 @@ from storage.postgres.queries import Query, load
 from storage.rows.knowledge.graphs import Graphs
 
 SQL = load("entities")
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,7 +64,7 @@ class Alias(msgspec.Struct, frozen=True):
     created_at: datetime
 
 
-def from_record(kind: type[T], row: Record) -> T:
+def from_record[T](kind: type[T], row: Record) -> T:
     """Build a dataclass or Struct from the columns named like its fields."""
     return kind(**{name: row[name] for name in field_names(kind)})
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from datetime import datetime
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 from msgspec import Meta, structs
@@ -78,8 +78,6 @@ class RemovalMark(MovedRow, frozen=True, tag="removal_mark"):
     expires_at: Time
 
 
-Row = TypeVar("Row", bound=MovedRow)
-
 _PAGES: Final = {
     MovedSession: SQL.sessions,
     ForgottenText: SQL.texts,
@@ -93,7 +91,9 @@ _INSERTS: Final = {
 }
 
 
-async def pages(db: Database, kind: type[Row], **whose: object) -> AsyncIterator[list[Row]]:
+async def pages[Row: MovedRow](
+    db: Database, kind: type[Row], **whose: object
+) -> AsyncIterator[list[Row]]:
     """All rows of one kind; `whose` are the parameters by which its query selects an agent."""
 
     async def read(tx: Tx, after: object) -> Sequence[Record]:

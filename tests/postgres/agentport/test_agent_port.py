@@ -583,9 +583,13 @@ async def test_each_local_agent_has_its_own_allowance(port: Port) -> None:
         for number in range(3):
             await greedy.remember(f"text {number}")
             await greedy.recall("text", fast=True)
-        for call in (greedy.remember("text"), greedy.recall("text", fast=True), greedy.recall("x")):
+        for attempt in (
+            greedy.remember("text"),
+            greedy.recall("text", fast=True),
+            greedy.recall("x"),
+        ):
             with pytest.raises(Refused, match="allows 3 calls in 1m; try again in 60 s") as refused:
-                await call
+                await attempt
             assert (refused.value.code, refused.value.retryable) == ("rate_limited", True)
         await other.remember("text")
         assert len((await other.recall("text", fast=True)).hits) == 1

@@ -9,7 +9,6 @@ import time
 import weakref
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 from unittest.mock import DEFAULT, Mock
 
 import pytest
@@ -38,11 +37,10 @@ __all__ = ["edge", "port"]
 
 pytestmark = pytest.mark.postgres
 
-T = TypeVar("T")
 ANN = ("users", "ann")
 
 
-async def with_store(port: Port, work: Callable[[BaseStore], T], **options: object) -> T:
+async def with_store[T](port: Port, work: Callable[[BaseStore], T], **options: object) -> T:
     """Run `work` in a thread, as a program without an event loop does."""
 
     def run() -> T:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 import httpx
 
@@ -21,7 +21,6 @@ BATCH: Final = 250
 MAX_IDS: Final = 200
 """The most ids that one request may name."""
 
-T = TypeVar("T")
 Visibility = Literal["global", "private"]
 Memories = dict[str, str]
 """Texts by id."""
@@ -104,6 +103,6 @@ def cpu_of(members: Sequence[Member]) -> Cpu:
     )
 
 
-def batches(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
+def batches[T](items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
     for start in range(0, len(items), size):
         yield items[start : start + size]

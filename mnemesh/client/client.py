@@ -37,6 +37,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, cast, overload
 
 import anyio
+import msgspec
 from anyio.lowlevel import checkpoint
 
 from mnemesh.client.address import Addresses, resolve_addresses
@@ -67,7 +68,6 @@ from mnemesh.client.invocation import invoke, watch_request
 from mnemesh.client.item_calls import ItemCalls
 from mnemesh.client.projects import Project, ProjectAgent, find_or_create, welcome_of
 from mnemesh.client.recall_filters import FiltersLike
-from mnemesh.client.records import decode
 from mnemesh.client.requests import Actor, Request
 from mnemesh.client.results import (
     Answer,
@@ -375,9 +375,10 @@ class Client(ItemCalls, SessionCalls):
             "hints": as_tuple(hints, "hints") or None,
             "scrub": scrub,
         }
-        result: bytes = await self._invoke("remember", bytes, fields)
-        stored: Stored = decode(result, Stored)
-        memory = decode(result, MemoryRecord)
+        result: dict[str, Any] = await self._invoke("remember", dict, fields)
+        result["tags"] = result["tag_list"]
+        stored = msgspec.convert(result, Stored)
+        memory = msgspec.convert(result, MemoryRecord)
         return Remembered(memory, stored.deduped, stored.merged, stored.operations, stored.scrubbed)
 
     async def remember_batch(

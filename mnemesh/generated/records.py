@@ -70,8 +70,6 @@ class MemoryFields(Struct, frozen=True, kw_only=True):
     origin_node: str
     # when another memory replaced it
     superseded_at: datetime | None
-    # labels for filters
-    tags: tuple[str, ...]
     # it was written on another node
     foreign: bool
     # a copy that its author may have deleted; set until this node has caught up with its peers
@@ -80,6 +78,8 @@ class MemoryFields(Struct, frozen=True, kw_only=True):
     user_id: str | None = None
     # the name of the other node whose agent wrote it
     node: str | None = None
+    # labels for filters
+    tags: tuple[str, ...]
 
 
 class HitFields(Struct, frozen=True, kw_only=True):

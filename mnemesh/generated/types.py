@@ -397,11 +397,11 @@ class ChangedMemory(Record, frozen=True, kw_only=True):
     updated_by: str | None
     origin_node: str
     superseded_at: datetime | None
-    tags: list[str]
     foreign: bool
     unconfirmed: bool | None = None
     user_id: str | None = None
     node: str | None = None
+    tags: list[str]
     recovered_from: str
 
 
@@ -769,11 +769,12 @@ class DuplicateMemory(Record, frozen=True, kw_only=True):
     updated_by: str | None
     origin_node: str
     superseded_at: datetime | None
-    tags: list[str]
     foreign: bool
     unconfirmed: bool | None = None
     user_id: str | None = None
     node: str | None = None
+    tags: str
+    tag_list: list[str]
     embedded: bool
     deduped: bool
     status: int | None = None
@@ -1449,6 +1450,7 @@ class HitInfo(Record, frozen=True, kw_only=True):
     version: str
     tags: list[str]
     foreign: bool
+    entities: list[str]
     score: float
     source: str
     tier: str
@@ -2046,11 +2048,11 @@ class MemoryInfo(Record, frozen=True, kw_only=True):
     updated_by: str | None
     origin_node: str
     superseded_at: datetime | None
-    tags: list[str]
     foreign: bool
     unconfirmed: bool | None = None
     user_id: str | None = None
     node: str | None = None
+    tags: list[str]
 
 
 class MemoryInput(TypedDict, total=False):
@@ -2237,11 +2239,11 @@ class Neighbour(Record, frozen=True, kw_only=True):
     updated_by: str | None
     origin_node: str
     superseded_at: datetime | None
-    tags: list[str]
     foreign: bool
     unconfirmed: bool | None = None
     user_id: str | None = None
     node: str | None = None
+    tags: list[str]
     side: str
 
 
@@ -2256,7 +2258,7 @@ class NetworkNode(Record, frozen=True, kw_only=True):
 
 
 class NewMemory(Record, frozen=True, kw_only=True):
-    """A memory that was just stored.
+    """A memory that was just stored; `tags` is its `tag_list`, joined by commas.
 
     It is `scrubbed` if the node has removed credentials or private text from it.
     """
@@ -2289,11 +2291,12 @@ class NewMemory(Record, frozen=True, kw_only=True):
     updated_by: str | None
     origin_node: str
     superseded_at: datetime | None
-    tags: list[str]
     foreign: bool
     unconfirmed: bool | None = None
     user_id: str | None = None
     node: str | None = None
+    tags: str
+    tag_list: list[str]
     embedded: bool
     deduped: bool
     status: int | None = None

@@ -38,13 +38,13 @@ class Source(NamedTuple):
 
     result: type
     renamed: Mapping[str, str] = {}
-    left_out: tuple[str, ...] = ()  # the subclass has these in another form
+    left_out: tuple[str, ...] = ()  # of no use, or in the subclass in another form
 
 
 _AGENT: Final = {"agent_id": "agent", "agent": "agent_name"}
 SOURCES: Final = {
     "MemoryFields": Source(MemoryInfo, _AGENT | {"superseded_by": "superseded_by_id"}),
-    "HitFields": Source(HitInfo, _AGENT, left_out=("around",)),
+    "HitFields": Source(HitInfo, _AGENT, left_out=("around", "entities")),
     "ItemFields": Source(Item, left_out=("created_at", "updated_at")),
     "EventFields": Source(HistoryEvent, {"created_at": "at"}),
     "FactFields": Source(FactOutcome),

@@ -133,7 +133,7 @@ def _docstrings(module: ModuleType) -> Iterator[tuple[str, str]]:
         title = name if module.__name__ == "builtins" else f"{module.__name__}.{name}"
         if inspect.isclass(member):
             yield from _class_docstrings(title, member)
-        elif isinstance(doc := member.__doc__, str):
+        elif isinstance(doc := member.__doc__, str) and "\0" not in doc:  # as that of `b85encode`
             yield title, doc
 
 

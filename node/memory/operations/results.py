@@ -71,14 +71,19 @@ class RowFields(MemoryFields):
     origin_node: str  # the id of the node that it was written on
 
 
-class MemoryInfo(RowFields):
-    """A stored memory, without its vector."""
+class ReadFields(RowFields):
+    """A stored memory as this node reads it, except for its tags."""
 
     superseded_at: Time | None  # when another memory replaced it
-    tags: list[str]  # labels for filters
     foreign: bool  # it was written on another node
     # a copy that its author may have deleted; set until this node has caught up with its peers
     unconfirmed: Omittable[bool] = UNSET
+
+
+class MemoryInfo(ReadFields, kw_only=True):
+    """A stored memory, without its vector."""
+
+    tags: list[str]  # labels for filters
 
 
 class Neighbour(MemoryInfo, kw_only=True):
@@ -93,12 +98,14 @@ class ChangedMemory(MemoryInfo, kw_only=True):
     recovered_from: str
 
 
-class NewMemory(MemoryInfo, kw_only=True):
-    """A memory that was just stored.
+class NewMemory(ReadFields, kw_only=True):
+    """A memory that was just stored; `tags` is its `tag_list`, joined by commas.
 
     It is `scrubbed` if the node has removed credentials or private text from it.
     """
 
+    tags: str
+    tag_list: list[str]
     embedded: bool = True
     deduped: bool = False
     status: Omittable[int] = UNSET  # in a batch
@@ -141,6 +148,7 @@ class HitInfo(MemoryFields):
 
     tags: list[str]  # labels for filters
     foreign: bool  # it was written on another node
+    entities: list[str]  # always empty
     score: float  # 0 to 1, the weighted sum of its signals
     source: str  # what found it: `vector`, `text`, `hybrid` for both, or `graph`
     tier: str  # where it was read: `hot` in RAM, `cold` in PostgreSQL, or `mesh` at a peer
@@ -190,10 +198,10 @@ def _optional_time(milliseconds: int | None) -> str | None:
 
 
 def memory_info(services: Services, memory: Memory) -> MemoryInfo:
-    return _described(MemoryInfo, services, memory)
+    return _described(MemoryInfo, services, memory, tags=[*memory.tags])
 
 
-def _described[Info: MemoryInfo](
+def _described[Info: ReadFields](
     kind: type[Info], services: Services, memory: Memory, **own: Any
 ) -> Info:
     """A memory as a result of this `kind`, whose further fields are `own`."""
@@ -214,7 +222,6 @@ def _described[Info: MemoryInfo](
         scope=memory.scope_label,
         content=memory.content,
         type=memory.type,
-        tags=list(memory.tags),
         who=memory.who,
         importance=_rounded(memory.importance),
         pinned=memory.pinned,
@@ -248,7 +255,9 @@ def stored_fields(info: MemoryInfo) -> dict[str, Any]:
 
 def changed_memory(call: Call, former_id: MemoryId, memory: Memory) -> Reply[ChangedMemory]:
     """As `tagged_memory`, after a change."""
-    changed = _described(ChangedMemory, call.services, memory, recovered_from=id_text(former_id))
+    changed = _described(
+        ChangedMemory, call.services, memory, tags=[*memory.tags], recovered_from=id_text(former_id)
+    )
     return Reply(changed, headers={"ETag": f'"{changed.version}"'})
 
 
@@ -259,13 +268,16 @@ def tagged_memory(call: Call, given: Input, memory: Memory) -> Reply[MemoryInfo]
 
 
 def stored_memory(services: Services, result: RememberResult) -> NewMemory | DuplicateMemory:
-    scrubbed = result.scrubbed or UNSET
+    memory = result.memory
+    own: dict[str, Any] = {
+        "tags": ",".join(memory.tags),
+        "tag_list": [*memory.tags],
+        "scrubbed": result.scrubbed or UNSET,
+    }
     if not result.deduped:
-        return _described(NewMemory, services, result.memory, scrubbed=scrubbed)
-    merged = list(result.merged)
-    return _described(
-        DuplicateMemory, services, result.memory, scrubbed=scrubbed, deduped=True, merged=merged
-    )
+        return _described(NewMemory, services, memory, **own)
+    merged = [*result.merged]
+    return _described(DuplicateMemory, services, memory, deduped=True, merged=merged, **own)
 
 
 def hit_info(services: Services, hit: RecallHit) -> HitInfo:
@@ -296,6 +308,7 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
         sequence=details.sequence,
         position=details.position,
         foreign=memory.foreign,
+        entities=[],
         expires_at=_optional_time(details.expires_ms),
         created_at=created_at,
         updated_at=created_at if is_unchanged else iso_time_ms(memory.updated_ms),
@@ -330,7 +343,13 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
 
 def _neighbours(services: Services, hit: RecallHit) -> list[Neighbour]:
     return [
-        _described(Neighbour, services, row, side="before" if at < hit.around_before else "after")
+        _described(
+            Neighbour,
+            services,
+            row,
+            tags=[*row.tags],
+            side="before" if at < hit.around_before else "after",
+        )
         for at, row in enumerate(hit.around)
     ]
 

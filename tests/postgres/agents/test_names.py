@@ -109,7 +109,7 @@ async def test_a_misleading_tag_is_refused_over_http_and_the_port(
 async def test_a_tag_keeps_its_slashes_and_is_found_in_any_composition(edge: Edge) -> None:
     tags = ["caf\u00e9/menu", " cafe\u0301/menu ", "CAF\u00c9/menu"]
     row = (await edge.post("/api/memory/remember", {"content": "tea", "tags": tags})).json()
-    assert row["tags"] == ["caf\u00e9/menu"]
+    assert row["tag_list"] == ["caf\u00e9/menu"]
     for tag in tags[:2]:
         body = {"query": "tea", "filters": {"tags": [tag]}}
         found = (await edge.post("/api/memory/recall", body)).json()["results"]

@@ -73,7 +73,7 @@ async def test_values_may_be_json_text(edge: Edge) -> None:
         *("4471", ["a", "b"], 0.9, {"open": True})
     ]
     many = await fields(edge, "remember_many", memories='[{"content": "Tea", "tags": "b, c"}]')
-    assert many["results"][0]["tags"] == ["b", "c"]
+    assert many["results"][0]["tags"] == "b,c"
     found = await fields(edge, "recall", query="4471", limit="1", metadata='{"open": true}')
     assert [each["id"] for each in found["memories"]] == [stored["id"]]
     assert "tags" not in await fields(edge, "update_memory", id=stored["id"], tags="[]")

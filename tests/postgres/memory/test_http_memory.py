@@ -34,7 +34,7 @@ async def test_what_was_remembered_is_recalled_first(edge: Edge) -> None:
 async def test_remember_answers_with_the_row(edge: Edge) -> None:
     row = await remember(edge, "Ünïcode  CAFÉ.", tags=["a", "b"], importance=0.25, who="eve")
     assert row["content"] == "Ünïcode  CAFÉ."
-    assert row["tags"] == ["a", "b"]
+    assert (row["tags"], row["tag_list"]) == ("a,b", ["a", "b"])
     assert (row["importance"], row["who"], row["agent_id"]) == (0.25, "eve", "default")
     assert row["deduped"] is False
     assert row["created_at"] == "2026-08-01T12:00:00.000Z"

@@ -478,14 +478,14 @@ class Client(ItemCalls, SessionCalls):
             "all_users": all_users or None,
             "vector": vector,
             "limit": in_range(limit, "limit", 1, 50),
-            "fast": fast,
-            "include_superseded": superseded,
+            "fast": fast or None,
+            "include_superseded": superseded or None,
             "filters": conditions or None,
             "deadline_ms": deadline_ms,
             "reach": reach,
             "around": in_range(around, "around", 0, 3) or None,
             "now": local_time(now),
-            "explain": explain,
+            "explain": explain or None,
         }
         found: Recalled = await self._invoke("recall", Recalled, fields)
         return found.answer(asks_mesh=reach not in (None, "local"), with_around=around > 0)

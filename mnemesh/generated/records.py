@@ -11,7 +11,7 @@ from msgspec import Struct, field
 from mnemesh import types
 
 
-class MemoryFields(Struct, frozen=True, kw_only=True):
+class MemoryFields(Struct, frozen=True, kw_only=True, gc=False):
     """The fields of `types.MemoryInfo`."""
 
     # a UUID
@@ -82,7 +82,7 @@ class MemoryFields(Struct, frozen=True, kw_only=True):
     tags: tuple[str, ...]
 
 
-class HitFields(Struct, frozen=True, kw_only=True):
+class HitFields(Struct, frozen=True, kw_only=True, gc=False):
     """The fields of `types.HitInfo`."""
 
     # a UUID
@@ -169,7 +169,7 @@ class HitFields(Struct, frozen=True, kw_only=True):
     node: str | None = None
 
 
-class ItemFields(Struct, frozen=True, kw_only=True):
+class ItemFields(Struct, frozen=True, kw_only=True, gc=False):
     """The fields of `types.Item`."""
 
     namespace: tuple[str, ...]
@@ -188,7 +188,7 @@ class ItemFields(Struct, frozen=True, kw_only=True):
     score: float | None
 
 
-class EventFields(Struct, frozen=True, kw_only=True):
+class EventFields(Struct, frozen=True, kw_only=True, gc=False):
     """The fields of `types.HistoryEvent`."""
 
     id: int
@@ -204,7 +204,7 @@ class EventFields(Struct, frozen=True, kw_only=True):
     at: datetime = field(name="created_at")
 
 
-class FactFields(Struct, frozen=True, kw_only=True):
+class FactFields(Struct, frozen=True, kw_only=True, gc=False):
     """The fields of `types.FactOutcome`."""
 
     # of its proposal
@@ -216,7 +216,7 @@ class FactFields(Struct, frozen=True, kw_only=True):
     result: dict[str, Any] | None = None
 
 
-class RuleFields(Struct, frozen=True, kw_only=True):
+class RuleFields(Struct, frozen=True, kw_only=True, gc=False):
     """The fields of `types.EntityRule`."""
 
     # the entity's name

@@ -4,17 +4,27 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Hashable
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from cachetools import LRUCache
+from cachetools import FIFOCache
 
 from node.access.refusals import TooManyRequests
 from node.config.sections import RateLimit, VolumeLimit
 from node.config.units import format_duration
 
 MAX_COUNTERS: Final = 10_000
-"""Maximum number of rate counters; the least recently used goes first. A restart resets all."""
+"""Maximum number of rate counters; the oldest window goes first. A restart resets all."""
+
+
+@dataclass(slots=True)
+class _Window:
+    """The use of a limit in one fixed window."""
+
+    start_ms: int
+    calls: int = 0
+    size: int = 0
 
 
 class RateLimiter:
@@ -23,8 +33,8 @@ class RateLimiter:
     def __init__(self, wall: Callable[[], datetime]) -> None:
         self._wall = wall
         self._lock = threading.Lock()
-        self._counts: LRUCache[tuple[Hashable, str], tuple[int, int, int]] = LRUCache(MAX_COUNTERS)
-        """By actor and operation: start of the fixed window in ms, calls and bytes in it."""
+        self._windows: FIFOCache[tuple[Hashable, str], _Window] = FIFOCache(MAX_COUNTERS)
+        """By actor and operation."""
 
     def spend(
         self, actor: Hashable, operation: str, limit: RateLimit, calls: int = 1, size: int = 0
@@ -39,12 +49,13 @@ class RateLimiter:
         key = (actor, operation)
         most = limit.bytes if isinstance(limit, VolumeLimit) else None
         with self._lock:
-            started, used, used_bytes = self._counts.get(key, (start, 0, 0))
-            if started != start:
-                used = used_bytes = 0
-            is_full = most is not None and used_bytes >= most
-            if not is_full and (used < limit.max or not calls):
-                self._counts[key] = (start, used + calls, used_bytes + size)
+            used = self._windows.get(key)
+            if used is None or used.start_ms != start:
+                used = self._windows[key] = _Window(start)
+            is_full = most is not None and used.size >= most
+            if not is_full and (used.calls < limit.max or not calls):
+                used.calls += calls
+                used.size += size
                 return
         allowed = f"{most} bytes" if is_full else f"{limit.max} calls"
         window = format_duration(limit.window)

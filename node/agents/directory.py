@@ -303,6 +303,12 @@ class AgentDirectory:
         cards = (each.cards.get(agent_id) for each in self._access.current.projects.values())
         return next((card.name for card in cards if card is not None and card.name), None)
 
+    def names(self, agent_id: AgentId) -> tuple[str, str | None, str | None]:
+        """Its `label`, `display_name` and `node_name`, which each memory of a result has."""
+        if (agent := self._by_id.get(agent_id)) is not None:
+            return agent.name, agent.name, None
+        return self.label(agent_id), self.display_name(agent_id), self.node_name(agent_id)
+
     def node_name(self, agent_id: AgentId) -> str | None:
         """The name of the other node that hosts an agent; None for an agent of this node.
 

@@ -519,7 +519,7 @@ def parse_json(raw: bytes) -> dict[str, Any]:
     if not raw.strip():
         return {}
     try:
-        value = json.loads(raw, parse_constant=_refuse_constant, object_pairs_hook=_unique_keys)
+        value = _DECODER.decode(raw.decode(json.detect_encoding(raw), "surrogatepass"))
     except (ValueError, RecursionError) as error:
         if isinstance(error, _DuplicateKey):
             raise InvalidInput(f"duplicate field: {printable_name(error.name)}") from None
@@ -567,4 +567,6 @@ def adapter(kind: type[Input]) -> TypeAdapter[Any]:
     return found
 
 
+_DECODER: Final = json.JSONDecoder(parse_constant=_refuse_constant, object_pairs_hook=_unique_keys)
+"""`json.loads` would build one for each request, which takes longer than most parsing."""
 _adapters: Final[dict[Any, TypeAdapter[Any]]] = {}

@@ -64,7 +64,7 @@ def records_source(schemas: Mapping[str, Schema], types: Types) -> str:
 def _class_source(name: str, source: Source, schema: Schema, types: Types) -> str:
     comments = _comments(source.result)
     lines = [
-        f"class {name}(Struct, frozen=True, kw_only=True):",
+        f"class {name}(Struct, frozen=True, kw_only=True, gc=False):",
         f'    """The fields of `types.{source.result.__name__}`."""\n',
     ]
     for key, part in schema["properties"].items():

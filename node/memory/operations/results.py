@@ -205,7 +205,7 @@ def _described[Info: ReadFields](
     kind: type[Info], services: Services, memory: Memory, **own: Any
 ) -> Info:
     """A memory as a result of this `kind`, whose further fields are `own`."""
-    agents = services.agents
+    label, display_name, node_name = services.agents.names(memory.agent_id)
     is_copy = memory.origin_node != services.local.node_id
     created_at = iso_time(memory.created_at)
     is_unchanged = memory.updated_at == memory.created_at
@@ -214,9 +214,9 @@ def _described[Info: ReadFields](
         foreign=is_copy,
         id=id_text(memory.id),
         kind=memory.kind,
-        agent_id=agents.label(memory.agent_id),
-        agent=agents.display_name(memory.agent_id),
-        node=agents.node_name(memory.agent_id) or UNSET,
+        agent_id=label,
+        agent=display_name,
+        node=node_name or UNSET,
         project=project_label(services, memory.project_id),
         user_id=memory.user_id or UNSET,
         scope=memory.scope_label,
@@ -281,8 +281,8 @@ def stored_memory(services: Services, result: RememberResult) -> NewMemory | Dup
 
 
 def hit_info(services: Services, hit: RecallHit) -> HitInfo:
-    agents = services.agents
     memory = hit.memory
+    label, display_name, node_name = services.agents.names(memory.agent_id)
     details = memory.details or NO_DETAILS
     created_at = iso_time_ms(memory.created_ms)
     is_unchanged = memory.updated_ms == memory.created_ms
@@ -290,9 +290,9 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
         id=id_text(memory.id),
         content=memory.content,
         kind=memory.kind,
-        agent_id=agents.label(memory.agent_id),
-        agent=agents.display_name(memory.agent_id),
-        node=agents.node_name(memory.agent_id) or UNSET,
+        agent_id=label,
+        agent=display_name,
+        node=node_name or UNSET,
         project=project_label(services, memory.project_id),
         user_id=details.user_id or UNSET,
         scope=details.scope_label,

@@ -21,17 +21,17 @@ class MemoryFields(Struct, frozen=True, kw_only=True, gc=False):
     # the agent that stored it: its name on this node, else its UUID
     agent: str = field(name="agent_id")
     # the agent's display name, also for another node's agent
-    agent_name: str | None = field(name="agent")
+    agent_name: str | None = field(name="agent", default=None)
     # the project that it is shared in
-    project: str | None
+    project: str | None = None
     # a label within which duplicates are detected
-    scope: str | None
+    scope: str | None = None
     # its text
     content: str
     # a label such as `fact`
     type: str
     # the person or agent that said it
-    who: str | None
+    who: str | None = None
     # 0 to 1
     importance: float
     # a flag for filters
@@ -39,17 +39,17 @@ class MemoryFields(Struct, frozen=True, kw_only=True, gc=False):
     # `global`, `private` or `archived`
     visibility: str
     # the kind of its source, such as `file`
-    source_type: str | None
+    source_type: str | None = None
     # its id at that source
-    source_id: str | None
+    source_id: str | None = None
     # the caller's own fields
     metadata: dict[str, Any]
     # the conversation or file that it is a part of
-    sequence: str | None
+    sequence: str | None = None
     # its index in that sequence, from 0
-    position: int | None
+    position: int | None = None
     # null if it never expires
-    expires_at: datetime | None
+    expires_at: datetime | None = None
     # when it became true
     created_at: datetime
     # when it was last changed
@@ -57,19 +57,19 @@ class MemoryFields(Struct, frozen=True, kw_only=True, gc=False):
     # of the last change, equal on every node; sorts by time
     version: str
     # the key that it was stored with
-    idempotency_key: str | None
+    idempotency_key: str | None = None
     # how often it was stored
     seen_count: int
     # how often it was recalled
     access_count: int
     # the id of the memory that replaces it
-    superseded_by_id: str | None = field(name="superseded_by")
+    superseded_by_id: str | None = field(name="superseded_by", default=None)
     # who changed it last
-    updated_by: str | None
+    updated_by: str | None = None
     # the id of the node that it was written on
     origin_node: str
     # when another memory replaced it
-    superseded_at: datetime | None
+    superseded_at: datetime | None = None
     # it was written on another node
     foreign: bool
     # a copy that its author may have deleted; set until this node has caught up with its peers
@@ -92,17 +92,17 @@ class HitFields(Struct, frozen=True, kw_only=True, gc=False):
     # the agent that stored it: its name on this node, else its UUID
     agent: str = field(name="agent_id")
     # the agent's display name, also for another node's agent
-    agent_name: str | None = field(name="agent")
+    agent_name: str | None = field(name="agent", default=None)
     # the project that it is shared in
-    project: str | None
+    project: str | None = None
     # a label within which duplicates are detected
-    scope: str | None
+    scope: str | None = None
     # its text
     content: str
     # a label such as `fact`
     type: str
     # the person or agent that said it
-    who: str | None
+    who: str | None = None
     # 0 to 1
     importance: float
     # a flag for filters
@@ -110,17 +110,17 @@ class HitFields(Struct, frozen=True, kw_only=True, gc=False):
     # `global`, `private` or `archived`
     visibility: str
     # the kind of its source, such as `file`
-    source_type: str | None
+    source_type: str | None = None
     # its id at that source
-    source_id: str | None
+    source_id: str | None = None
     # the caller's own fields
     metadata: dict[str, Any]
     # the conversation or file that it is a part of
-    sequence: str | None
+    sequence: str | None = None
     # its index in that sequence, from 0
-    position: int | None
+    position: int | None = None
     # null if it never expires
-    expires_at: datetime | None
+    expires_at: datetime | None = None
     # when it became true
     created_at: datetime
     # when it was last changed
@@ -183,9 +183,9 @@ class ItemFields(Struct, frozen=True, kw_only=True, gc=False):
     # `updated_at` in microseconds since 1970
     updated_us: int
     # null if it never expires
-    expires_at: datetime | None
+    expires_at: datetime | None = None
     # its cosine to the query of a search
-    score: float | None
+    score: float | None = None
 
 
 class EventFields(Struct, frozen=True, kw_only=True, gc=False):
@@ -195,11 +195,11 @@ class EventFields(Struct, frozen=True, kw_only=True, gc=False):
     memory_id: str
     # `created`, `updated`, `deleted`, `recovered`, or `none` for a duplicate
     event: str
-    old_content: str | None
-    new_content: str | None
+    old_content: str | None = None
+    new_content: str | None = None
     # agent, token or worker
     changed_by: str
-    reason: str | None
+    reason: str | None = None
     metadata: dict[str, Any]
     at: datetime = field(name="created_at")
 

@@ -83,13 +83,17 @@ def _field(attribute: str, key: str, kind: str, *, is_required: bool) -> str:
     is_list = kind.startswith("list[")
     if is_list:
         kind = f"tuple[{kind.removeprefix('list[').removesuffix(']')}, ...]"
+    if not (is_required or is_list):
+        kind = optional(kind)
+    default = None
+    if kind.endswith("| None"):
+        default = "None"
+    elif not is_required:
+        default = "()"
     if attribute != key:
-        return f"    {attribute}: {kind} = field(name={key!r})"
-    if is_required:
-        return f"    {attribute}: {kind}"
-    return (
-        f"    {attribute}: {kind} = ()" if is_list else f"    {attribute}: {optional(kind)} = None"
-    )
+        options = f"name={key!r}" if default is None else f"name={key!r}, default={default}"
+        return f"    {attribute}: {kind} = field({options})"
+    return f"    {attribute}: {kind}" if default is None else f"    {attribute}: {kind} = {default}"
 
 
 def _comments(result: type) -> dict[str, str]:

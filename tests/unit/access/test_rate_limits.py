@@ -69,7 +69,7 @@ def test_the_number_of_counters_is_bounded(monkeypatch: pytest.MonkeyPatch) -> N
     limiter = RateLimiter(lambda: EPOCH)
     for number in range(10):
         limiter.spend(f"actor {number}", "forget", LIMIT)
-    assert len(limiter._counts) == 3
+    assert len(limiter._windows) == 3
 
 
 class Watch:

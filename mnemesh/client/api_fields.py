@@ -103,8 +103,16 @@ def _renamed(fields: dict[str, Any]) -> dict[str, Any]:
         elif name == "others":
             fields.update(value)
         else:
-            fields[name] = json.loads(value) if isinstance(value, str) else value
+            fields[name] = _json_object(value) if isinstance(value, str) else value
     return fields
+
+
+def _json_object(text: str) -> dict[str, Any] | str:
+    """The object in a JSON text. Any other text stays, so that the node refuses just its draft."""
+    try:
+        return msgspec.json.decode(text, type=dict)
+    except (ValueError, RecursionError):
+        return text
 
 
 def _filters(given: Any) -> Any:

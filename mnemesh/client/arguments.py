@@ -7,6 +7,7 @@ import math
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set, ValuesView
 from datetime import UTC, date, datetime, time, timedelta
+from enum import Enum
 from numbers import Integral, Real
 from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast, runtime_checkable
 
@@ -177,6 +178,8 @@ def json_value(value: Any) -> Any:
         return value.isoformat()
     if isinstance(value, uuid.UUID):
         return str(value)
+    if isinstance(value, Enum):
+        return value.value
     if isinstance(value, Record):
         return value.to_dict()
     if isinstance(value, Mapping):

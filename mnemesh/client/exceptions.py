@@ -49,6 +49,10 @@ class Refused(ClientError):
         self.code = code
         self.retryable = retryable
 
+    def __reduce__(self) -> tuple[type[Refused], tuple[str, str, bool]]:
+        """Lets a pool of processes pass the error on."""
+        return type(self), (self.code, str(self), self.retryable)
+
 
 class InvalidRequest(Refused, InvalidArgument):
     """The node has found an argument invalid."""

@@ -147,6 +147,9 @@ class HistoryEntry(ReadableRepr, records.EventFields, frozen=True):
         """`at` in milliseconds since 1970."""
         return _milliseconds(self.at)
 
+    def __hash__(self) -> int:
+        return hash((self.memory_id, self.id))
+
 
 class GraphOperation(_Identified, records.FactFields, frozen=True):
     """A knowledge graph operation that was submitted with a memory."""
@@ -278,6 +281,19 @@ class Answer(ReadableRepr, msgspec.Struct, frozen=True):
     def partial(self) -> bool:
         """Whether hits may be missing."""
         return bool(self.degraded)
+
+    def __eq__(self, other: object) -> bool:
+        """Equal answers may differ in `meta`, which has the times of their searches."""
+        names = (name for name in self.__struct_fields__ if name != "meta")
+        return isinstance(other, Answer) and all(
+            getattr(self, name) == getattr(other, name) for name in names
+        )
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __hash__(self) -> int:
+        return hash(self.hits)
 
 
 class ListedPage(msgspec.Struct, frozen=True):

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode as frame
-from node.api.inputs import MAX_ELEMENTS, exceeds_elements, parse, parse_json
+from node.api.inputs import exceeds_elements, parse, parse_json
 from node.api.operation import Call, Operation
 from node.api.results import encode
 from node.api.route import NDJSON
@@ -18,6 +18,8 @@ from node.memory.operations.watch import watch
 from node.validation import printable_name
 from storage.errors import InvalidInput
 
+MAX_ELEMENTS: Final = 1_000_000
+"""Maximum objects, arrays and strings in an input; a batch may have much metadata."""
 PART_BYTES: Final = 256 * 1024
 """Maximum bytes of a result per frame, so that other replies need not wait for a long one."""
 
@@ -55,7 +57,7 @@ async def invoke(
 
 def read_input(operation: Operation[Any, Any], raw: bytes) -> Any:
     """The validated input of a request. Raises InvalidInput."""
-    if exceeds_elements([raw]):
+    if exceeds_elements([raw], MAX_ELEMENTS):
         raise InvalidInput(f"the input has more than {MAX_ELEMENTS} objects, arrays and strings")
     if raw.lstrip()[:1] != b"{":
         raise InvalidInput("the input must be a JSON object")

@@ -12,7 +12,7 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
-from node.mcp.catalog import CLEARS, TOOLS
+from node.mcp.catalog import CLEARS, TOOLS, WHOLE
 from node.validation import printable_name
 from storage.errors import InvalidInput
 
@@ -49,7 +49,7 @@ def read_arguments(
             continue
         if name not in known and schema.get("additionalProperties") is False:
             raise InvalidInput(f"unknown field: {printable_name(name)}")
-        read[name] = value
+        read[name] = [value] if shape.get(WHOLE) and isinstance(value, str) else value
     return read
 
 

@@ -30,11 +30,13 @@ UNKNOWN_AUDIENCE: Final = (
     "Other agents and people may be able to read what you store; memory_status says who."
 )
 """Follows INSTRUCTIONS if the node cannot say more; see `audience.py`."""
+WHOLE: Final = "whole"
+"""Marks a text that is one value of a list, although it may have commas, as in "Doe, Jo"."""
 CLEARS: Final = "clears"
 """Schema keyword of an argument whose empty list or object is a value: it removes what is there."""
 UNOFFERED: Final = "unoffered"
 """Schema keyword of an argument that the node accepts, but does not list."""
-_UNLISTED: Final = ("additionalProperties", CLEARS)
+_UNLISTED: Final = ("additionalProperties", WHOLE, CLEARS)
 """Keywords that the node applies but does not list, since Gemini's SDK refuses them."""
 
 
@@ -144,6 +146,7 @@ _FILTER_FORMS: Final = {
 }
 _EXPLAINED_FILTERS: Final = {
     "tags": _TAGS | {"description": "Must have all"},
+    "who": _text() | {WHOLE: True},
     "agent": _text("Stored by"),
     "sequence": _text("Session or file"),
     "kind": _text("cell, l1, l2 or beacon"),

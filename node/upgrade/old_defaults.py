@@ -65,7 +65,7 @@ async def _keep_in_file(reloader: Reloader, root: Path) -> bool:
         log.warning("defaults of 0.9 stay in force, since %s", refusal)
         reloader.load = partial(_load_with_old_defaults, reloader.load, root)
         return False
-    log.warning("%s now sets gossip.keep_users and erasure.backup_window as they were", file)
+    log.warning("agent.yaml now sets gossip.keep_users and erasure.backup_window as they were")
     return True
 
 

@@ -6,8 +6,10 @@ Ids of memories and projects are UUID text, of nodes hex; agents and projects ar
 from __future__ import annotations
 
 from datetime import timedelta
+from functools import lru_cache
 from typing import Any
 
+import numpy as np
 from msgspec import UNSET, structs
 
 from node.api.inputs import EARLIEST, Input
@@ -193,6 +195,12 @@ def _rounded(value: float) -> float:
     return round(value * 1e6) / 1e6
 
 
+@lru_cache(maxsize=1_024)
+def _as_stored(importance: float) -> float:
+    """The shortest number that its column `real` stores alike, so that a filter by it matches."""
+    return float(str(np.float32(importance)))
+
+
 def _optional_time(milliseconds: int | None) -> str | None:
     return None if milliseconds is None else iso_time_ms(milliseconds)
 
@@ -223,7 +231,7 @@ def _described[Info: ReadFields](
         content=memory.content,
         type=memory.type,
         who=memory.who,
-        importance=_rounded(memory.importance),
+        importance=_as_stored(memory.importance),
         pinned=memory.pinned,
         visibility=memory.visibility,
         source_type=memory.source_type,
@@ -299,7 +307,7 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
         type=memory.type,
         tags=list(memory.tags),
         who=details.who,
-        importance=_rounded(memory.importance),
+        importance=_as_stored(memory.importance),
         pinned=details.pinned,
         visibility=memory.visibility,
         source_type=details.source_type,

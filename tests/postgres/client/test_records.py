@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import enum
+import pickle
+
 import pytest
 
 import mnemesh
@@ -52,3 +55,49 @@ async def test_a_new_and_a_repeated_memory_equal_the_stored_one(port: Port) -> N
         repeated = await client.remember("Ann sails")
         assert repeated.memory == await client.get(new.id)
     assert set(repeated.memory.tags) == {"smith, ann", "sea"}
+
+
+async def test_a_memory_passes_a_filter_by_its_own_importance(port: Port) -> None:
+    async with port.client() as client:
+        for importance in (2 / 3, 1e-7, 0.3):
+            stored = await client.remember(f"Note {importance}", importance=importance)
+            wanted = {"importance_min": stored.memory.importance}
+            assert stored.id in [each.id for each in (await client.list(wanted)).memories]
+            assert stored.memory.importance == pytest.approx(importance, rel=1e-6)
+    assert stored.memory.importance == 0.3
+
+
+@pytest.mark.parametrize(
+    "text", ['{"a": NaN}', '{"a": 1e999}', "null", "", "{bad", '{"a": "\\ud800"}']
+)
+async def test_metadata_that_is_no_json_object_is_the_fault_of_its_draft(port: Port, text) -> None:
+    async with port.client() as client:
+        bad, good = await client.remember_batch(
+            [mnemesh.MemoryDraft("x", metadata=text), mnemesh.MemoryDraft("y")]
+        )
+        assert "metadata" in bad.fault.text
+        assert [each.id for each in (await client.list()).memories] == [good.id]
+        with pytest.raises(mnemesh.InvalidArgument, match="metadata"):
+            await client.list(mnemesh.RecallFilters(metadata="{bad"))
+
+
+@pytest.mark.slow
+async def test_a_batch_may_have_much_metadata(port: Port) -> None:
+    drafts = [{"content": f"row {n}", "metadata": {"words": ["ab"] * 520}} for n in range(500)]
+    async with port.client() as client:
+        assert [each.fault for each in await client.remember_batch(drafts)] == [None] * 500
+
+
+async def test_results_can_be_compared_hashed_and_pickled(port: Port) -> None:
+    kind = enum.Enum("Kind", {"HOBBY": "hobby"})
+    async with port.client() as client:
+        stored = await client.remember("Ann sails", type=kind.HOBBY)
+        assert stored.memory.type == "hobby"
+        first, second = [await client.recall("Ann sails") for _ in range(2)]
+        assert first == second
+        assert len({first, second, await client.recall("Ann sails", filters={"who": "bo"})}) == 2
+        assert len({*await client.history(stored.id), *await client.history(stored.id)}) == 1
+        with pytest.raises(mnemesh.Refused) as refused:
+            await client.get(bytes(16))
+    copy = pickle.loads(pickle.dumps(refused.value))
+    assert (copy.code, str(copy)) == ("not_found", str(refused.value))

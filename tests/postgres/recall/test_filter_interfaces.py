@@ -143,6 +143,14 @@ async def test_a_value_with_a_comma_selects_the_same_in_every_command(
     assert [each["id"] for each in (await done(served, "list"))["memories"]] == [other["id"]]
 
 
+async def test_a_model_finds_a_speaker_whose_name_has_a_comma(served: Edge) -> None:
+    wanted = await done(served, "remember", "The soup needs salt", "--who", "Doe, Jo")
+    await done(served, "remember", "The soup costs four euros", "--who", "Doe")
+    for name, more in (("recall", {"query": "soup"}), ("list_memories", {})):
+        found = await tool(served, name, {"who": "Doe, Jo", **more})
+        assert [each["id"] for each in found["memories"]] == [wanted["id"]]
+
+
 async def test_a_list_does_not_split_a_value_that_no_memory_has(served: Edge) -> None:
     for kind in ("fact", "task", "decision"):
         await done(served, "remember", f"A {kind} about soup", "--type", kind)

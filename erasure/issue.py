@@ -368,7 +368,9 @@ async def pending(
     due = None
     if ctx.settings.physical != MANUAL:
         due = rewrite_times.due(ctx, at, await rewrite.database_bytes(tx))
-    window = 0 if ctx.knows_no_backups() else row.config.get("backup_window_ms")
+    window = row.config.get("backup_window_ms")  # as declared when the erasure began
+    if window is None and ctx.knows_no_backups():
+        window = 0
     if keys is not None and keys.copies_until is not None and ctx.has_own_server:
         return Pending(physical, "ciphertext", None, due, keys)
     if not window:

@@ -226,8 +226,8 @@ def agent_adopt(
         if "name" not in first:
             raise Failure("--name is required because a key file contains no name")
         for batch in _batches(file, _memory_lines(file, opened) if "home" in first else ()):
-            first["memories"] = batch
-            answer = node.call(Api.adopt_agent, **first)
+            with_batch: dict[str, Any] = first | {"memories": batch}
+            answer = node.call(Api.adopt_agent, **with_batch)
             if answer["refused"]:
                 raise Failure(f"{file}: {answer['refused']} lines are not memories of this agent")
     answer = node.call_long(Api.adopt_agent, **first)["agent"]

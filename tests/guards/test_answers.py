@@ -61,8 +61,9 @@ def configure(node: Node, **sections: object) -> None:
         "network": {"port": 0},
         "database": {"lease": "10m"},
         "readers": {"lease": "10m"},
-        "gossip": {"listen": node.address, "tau": 1.0},
-        "search": {"index": "scan"},
+        "gossip": {"listen": node.address, "tau": 1.0, "keep_all": 0, "min_copies": 0},
+        "eviction": {"idle": None},
+        "search": {"index": "scan", "reach": "local"},
         "ask": {"deadline_ms": 60_000},
     }
     node.write_config(sections)
@@ -140,7 +141,7 @@ def scenarios(store: Store, of_member: Store) -> Iterator[tuple[str, Node]]:
         reader.stop()
 
         node.program = (*cluster, *SEEDED, "graph", "up")
-        configure(node, search={"index": "graph"})
+        configure(node, search={"index": "graph", "reach": "local"})
         node.start()
         until(node, "all memories in RAM", lambda status: not status["cold"])
         yield "graph", node

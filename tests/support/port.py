@@ -71,7 +71,7 @@ class Port:
         return raw
 
 
-def call(number: int, operation: str, **fields: Any) -> messages.Invoke:
+def call(number: int, operation: str, /, **fields: Any) -> messages.Invoke:
     """The request for an operation with these fields."""
     return messages.Invoke(number, operation, json.dumps(fields).encode())
 

@@ -38,6 +38,7 @@ BROKEN_AFTER_NINTH = (
     rf"^\w+ is required in python mnemesh\.({RESULTS})$",
     # A member of another version counts as offline.
     r"\ballow_outdated\b",
+    r"^http POST /api/node/rotate-key body$",  # that was its only field
     # It was always 0.
     r"^metric mnemesh_gossip_hlc_parked$",
 )

@@ -114,7 +114,9 @@ def _print_answers(answers: list[Answer], what: str, as_json: bool) -> None:
     done = [each for answer in answers for each in answer[what]]
     nodes = _outcomes(answers)
     if as_json:
-        elsewhere = {key: home for each in answers for key, home in each["elsewhere"].items()}
+        elsewhere = {
+            key: home for each in answers for key, home in each.get("elsewhere", {}).items()
+        }
         print_json({what: done, "elsewhere": elsewhere} | ({"nodes": nodes} if nodes else {}))
     else:
         click.echo(f"{what}  {memory_count(len(done))}")

@@ -73,7 +73,8 @@ WITHOUT_LINUX = """
 import os, _socket
 from pathlib import Path
 
-del os.memfd_create, os.fdatasync, os.fork, _socket.SO_PEERCRED, _socket.TCP_USER_TIMEOUT
+vars(os).pop("memfd_create", None)  # a Python that was built for an old glibc lacks it
+del os.fdatasync, os.fork, _socket.SO_PEERCRED, _socket.TCP_USER_TIMEOUT
 
 from storage.hot import forked_child
 from storage.postgres import embedded

@@ -17,6 +17,7 @@ from erasure.erasure_context import RefusedRecord
 from gossip.cores.liveness import LivenessTick, Unreachable
 from gossip.cores.moment import Moment
 from gossip.cores.skipped import SkippedRecords
+from gossip.wire.hello import OtherProtocol
 from node.admin import went_back
 from node.config.reload import ReloadResult
 from node.monitoring.mesh_problems import FIRST_CONTACT
@@ -199,10 +200,10 @@ async def test_a_peer_that_was_never_reached_and_a_changed_port_come_with_the_co
     found = await problems(edge)
     assert sorted(found) == ["address_changed", "peer_unreachable"]
     assert "127.0.0.1:3951: Connection refused" in found["peer_unreachable"]["text"]
-    mesh.links.outdated.add(other.node_id)
+    mesh.links.outdated[other.node_id] = OtherProtocol("0.9.0")
     outdated = await problems(edge)
     assert sorted(outdated) == ["address_changed", "peer_outdated"]
-    assert "older protocol and must be upgraded" in outdated["peer_outdated"]["text"]
+    assert "0.9.0" in outdated["peer_outdated"]["text"]
     command = found["address_changed"]["todo"]
     own = edge.services.local.node_id.hex()
     assert command == f"run here: `mnemesh project address {made['id']} {own} 127.0.0.1:4851`"

@@ -200,12 +200,12 @@ async def test_a_content_of_a_mebibyte_fits(port: Port) -> None:
 
 
 @pytest.mark.slow
-async def test_hits_that_fill_more_than_a_frame_are_cut_and_marked(port: Port) -> None:
+async def test_hits_that_fill_more_than_a_frame_arrive_whole(port: Port) -> None:
     async with port.client() as client:
-        for number in range(4):
+        for number in range(6):
             await client.remember(f"harbour {number} " + "tide " * 150_000)
         answer = await client.recall("harbour tide", limit=10, fast=True)
-        assert (len(answer.hits), answer.degraded) == (2, ("size",))
+        assert (len(answer.hits), answer.degraded) == (6, ())
 
 
 # --- who may ------------------------------------------------------------------------------------

@@ -369,9 +369,9 @@ async def ask(edge: Edge, route: ServedRoute, who: str, field: str, target: str)
 
 
 ON_THE_PORT: Final = (
-    ("remember", DESTINATIONS, lambda name: {"content": "x", "project_id": name}),
-    ("recall", PROJECTS, lambda name: {"query": "x", "project_id": name}),
-    ("recall", AGENTS, lambda name: {"query": "x", "agent": [name]}),
+    ("remember", DESTINATIONS, lambda name: {"content": "x", "project": name}),
+    ("recall", PROJECTS, lambda name: {"query": "x", "project": name}),
+    ("recall", AGENTS, lambda name: {"query": "x", "filters": {"agent": [name]}}),
     ("get", MEMORIES, lambda name: {"id": name}),
 )
 """The port runs the same operations as HTTP, so one for each kind of target is enough."""

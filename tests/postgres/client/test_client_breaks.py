@@ -133,7 +133,7 @@ async def test_a_connection_that_breaks_under_a_long_request_is_made_again(
                 await trio.sleep(2 * patience_s)
                 return
             asked = heard[1]
-            assert asked == messages.ping(asked.id)
+            assert asked.operation == "health"
             await stream.send_all(encode(pong(asked.id)))
             await trio.sleep_forever()
 

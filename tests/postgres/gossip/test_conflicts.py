@@ -27,6 +27,7 @@ async def run(member, operation, kind, **fields):
 
 async def shows(member, expected, **options):
     """Wait until its hits and its context have these texts, each with its number of rivals."""
+    options = {"reach": "local"} | options  # else a peer could answer before the copy has arrived
 
     async def is_shown():
         hits = (await run(member, recall, RecallInput, **options)).hits

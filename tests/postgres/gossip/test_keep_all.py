@@ -60,6 +60,7 @@ async def test_a_recall_asks_by_default_only_while_the_node_does_not_keep_everyt
     await holds(bob, (await ann.remember(writer, SHIPS)).id)
     await bob.mesh.profile_exchange.publish()
     assert default_reach(context, reader) == "project"
-    assert default_reach(bob.searching, reader) == "local"  # an existing workspace
+    alone = replace(context, settings=replace(context.settings, reach="local"))
+    assert default_reach(alone, reader) == "local"
     assert default_reach(context, replace(reader, users=UserView("eve"))) == "local"
     assert default_reach(context, replace(reader, read_policy=ReadPolicy.ISOLATED)) == "local"

@@ -40,7 +40,7 @@ async def test_pulls_leave_a_burst_to_its_walk_until_it_stalls(town, monkeypatch
         return await holds(first) and b.mesh.walks.bursts.will_bring(first[0], 2**63 - 1)
 
     await until(has_begun, "the burst begins")
-    monkeypatch.setattr(copy_sender.CopySender, "_write", do_nothing)
+    monkeypatch.setattr(copy_sender, "_frames", lambda copies: [])
     monkeypatch.setattr(diff_lists, "FLIGHT_MS", -600_000)
     rest = await a.remember_many(writer, [f"{ROSES} {n}" for n in range(10, 20)])
     missed = await a.remember(other, f"{ROSES} of another agent")

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from gossip import views
 from gossip.wire.hello import PROTOCOL_VERSION
 from node.monitoring.mesh_problems import link_problems
+from tests.postgres.gossip import test_complete_erasures
 from tests.postgres.gossip.test_complete_erasures import ANN, pair, places, team_on
-from tests.support.mesh import MeshNode, Town, until
+from tests.support.mesh import FAST, MeshNode, Town, until
 
 pytestmark = pytest.mark.slow
 
@@ -42,7 +45,11 @@ async def test_the_status_names_the_member_and_the_node_to_upgrade(town: Town, r
     assert lab.count("old_peer_refused_total") > 0
 
 
-async def test_what_each_side_did_meanwhile_reaches_the_other_after_the_upgrade(town: Town):
+async def test_what_each_side_did_meanwhile_reaches_the_other_after_the_upgrade(
+    town: Town, monkeypatch
+):
+    keeps_all = replace(FAST, keep_all=1_000, keep_users=True)
+    monkeypatch.setattr(test_complete_erasures, "FAST", keeps_all)
     lab, office = await pair(town)
     team = await team_on(lab)
     planner = await team.agent("planner")
@@ -50,6 +57,7 @@ async def test_what_each_side_did_meanwhile_reaches_the_other_after_the_upgrade(
     hers = await planner.remember("Ann takes insulin", user_id=ANN, visibility="global")
     wrong = await buyer.remember("Lumo delivers in a week")
     await until(lambda: lab.has(wrong.memory.raw_id), "the copy")
+    await until(lambda: office.has(hers.memory.raw_id), "the copy of her memory")
     await restart_as(office, proto=PROTOCOL_VERSION - 1, release="0.9.0")
     await refused_by(lab, office)
 

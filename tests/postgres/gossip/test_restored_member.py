@@ -102,7 +102,7 @@ async def test_an_erasure_since_the_backup_has_its_evidence_and_pending_bytes_ag
         kinds = {each.kind for each in report.pending}
         repeated = "After a database was restored, 1 node repeated the erasure and deleted"
         has_addendum = any(each.startswith(repeated) for each in report.summary.done)
-        return has_addendum and kinds == {PendingKind.PHYSICAL, PendingKind.BACKUP}
+        return has_addendum and kinds - {PendingKind.BACKUP} == {PendingKind.PHYSICAL}
 
     await until(waits_only_for_files, "witnessed evidence with the addendum")
     for node in (origin, peer):

@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 import trio
 
-from mnemesh.client.values import Constraint
 from node.access import tokens
 from node.access.tokens import Permission
 from node.knowledge import navigation
@@ -117,7 +116,9 @@ async def test_a_client_of_the_agent_port_remembers_facts(port: Port) -> None:
         await client.remember("Alice is allergic", facts=facts)
         answer = await client.recall("where is the home of Alice?")
         assert (answer.hits[0].content, answer.claims[0]) == (HOME["value"], "Alice / life / home")
-        assert answer.constraints == (Constraint("Alice", "eats no fish"),)
+        assert [(each.entity, each.content) for each in answer.constraints] == [
+            ("Alice", "eats no fish")
+        ]
 
 
 async def test_texts_are_linked_to_the_entities_that_they_name(world: World) -> None:

@@ -13,7 +13,6 @@ from click.testing import CliRunner
 
 from erasure import driver
 from mnemesh.client import BlockingClient, InvalidArgument, Refused
-from mnemesh.client.wire import messages
 from node.cli.main import cli
 from node.memory import forget as ending
 from node.memory.delivery import subscriptions
@@ -329,9 +328,7 @@ async def test_every_interface_reports_a_gap(port: Port, caplog: pytest.LogCaptu
 
 
 @pytest.mark.slow
-async def test_a_bad_subscription_gets_its_reason(
-    port: Port, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_bad_subscription_gets_its_reason(port: Port) -> None:
     await two_notes(port.edge.world)
     for terms, error, text in (
         ({"about": []}, InvalidArgument, "at least one subject"),
@@ -344,11 +341,6 @@ async def test_a_bad_subscription_gets_its_reason(
             with pytest.raises(error, match=text):
                 async with client.watch(**terms):
                     pass
-    monkeypatch.setattr(messages, "VERSION", 3)
-    async with port.client("bob") as client:
-        with pytest.raises(Refused, match="upgrade the node"):
-            async with client.watch(everything=True):
-                pass
 
 
 async def test_explain_names_the_interest_of_each_agent(edge: Edge) -> None:

@@ -105,4 +105,4 @@ async def test_the_command_lists_users_page_by_page(node: Edge, served: Edge) ->
     assert "4 of 5 users" in first
     assert "1 of 5 users" in (await run(served, *command, "--cursor", first.split()[-1])).output
     found = (await run(served, *command, "ANN")).output
-    assert found.split()[-5:-2] == ["ann", "2", "0"]
+    assert found.strip().splitlines()[-1].split()[:3] == ["ann", "2", "0"]

@@ -50,7 +50,7 @@ with mnemesh.open("./memory") as memory:
     memory.api.list_holds(cursor=memory.api.list_holds().next_cursor)
 
     memory.remember("text", importance="high")  # type: ignore[arg-type]
-    memory.recall("text", limt=3)  # type: ignore[arg-type]
+    memory.recall("text", limt=3)  # type: ignore[call-arg]
     memory.api.put_agent("ann", read_policy="public")  # type: ignore[arg-type]
     mnemesh.opne  # type: ignore[attr-defined]
 

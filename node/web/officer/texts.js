@@ -307,7 +307,7 @@ export const O = {
     releasedOn: "Released",
     releaseAgain: ({ hold }) => ({
       open: "Release on other nodes …",
-      title: `Repeat the release of hold ${hold}`,
+      title: `Release on other nodes: hold ${hold}`,
       ask: `A node that was not reached when hold ${hold} was released still has its part. This asks every node again.`,
       yes: "Release",
     }),

@@ -296,7 +296,7 @@ def test_a_restriction_and_a_hold(mesh: list[Node]) -> None:
         restart(oslo, berlin)
         assert counts("/api/holds", "holds") == [0, 0, 1]
         page.reload()
-        click(page, "Repeat the release of hold 1")
+        click(page, "Release on other nodes: hold 1")
         click(page, "Release")
         expect(page.get_by_role("main")).to_contain_text("This also covers lisbon and oslo.")
         assert faults(page) == []

@@ -272,6 +272,7 @@ async def test_an_erasure_whose_answer_is_lost_is_not_begun_twice(served: Edge) 
         page.get_by_role("link", name="Erase an agent or a project").click()
         preview(page, "agent", "support").get_by_label("Type the agent's name").fill("support")
         click(page, "Use that erasure for this request")
+        expect(page.get_by_role("region", name="Certificate")).to_be_visible()
         page.get_by_role("link", name="Request 1:").click()
         expect(answer(page, "granted")).to_be_visible()
 

@@ -12,7 +12,6 @@ connection when sending takes longer than `send_s` or a message violates the pro
 from __future__ import annotations
 
 import logging
-import math
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
@@ -414,10 +413,14 @@ class AgentSession:
     ) -> None:
         """Authorize and run one request, and send its reply."""
         reply: messages.Reply | None = None
+        if request.operation in BRIEF:
+            scope.deadline = trio.current_time() + self._settings.request_s
         with scope:
             if not _only_reads(request):
                 await trio.lowlevel.checkpoint()  # lets a hang-up cancel the write
             reply = await self._invoke(nursery, agent, request)
+        if reply is None and trio.current_time() >= scope.deadline:
+            reply = failed(request.id, DeadlineExceeded())
         del self._running[request.id]
         if reply is not None:
             await self._send(encode(reply))
@@ -478,10 +481,7 @@ class AgentSession:
             operation = operation_named(request.operation)
             call = _for_users(self._call(operation, agent, _terms(request)), request.users)
             call.admit(size=len(request.input))
-            deadline_s = self._settings.request_s if operation.name in BRIEF else math.inf
-            with trio.move_on_after(deadline_s):
-                return await invoke(call, request, partial(send_detached, nursery, self._send))
-            raise DeadlineExceeded
+            return await invoke(call, request, partial(send_detached, nursery, self._send))
         except Exception as error:  # noqa: BLE001 - sent, and logged when unexpected
             return failed(request.id, error)
 

@@ -24,7 +24,7 @@ class PortSettings:
     request_s: float = 60.0
     """Timeout of one request, or of a group of remembers, in seconds."""
     in_flight: int = 32
-    """Requests without a sent reply, except fast recalls by vector; at this many reading stops."""
+    """Requests without a sent reply; at this many reading stops."""
     backlog_bytes: int = 1 << 20
     """Bytes of unsent replies above which reading stops."""
     watches: int = 4

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from difflib import get_close_matches
+from functools import lru_cache
 from itertools import islice
 from types import FunctionType, MappingProxyType
 from typing import (
@@ -26,7 +27,7 @@ from typing import (
 
 import msgspec
 import trio
-from prometheus_client import Histogram
+from prometheus_client import Counter, Histogram
 
 from gossip.drivers.members.roster_exchange import own_name
 from mnemesh.client.conversations import VISITOR
@@ -657,8 +658,14 @@ def count_calls(
     services.call_clock.add(operation, seconds)
     results = [*map(_result, errors)]
     for result in {*results}:
-        metrics.operations_total.labels(operation, result).inc(results.count(result))
-    observe(metrics.seconds.labels(operation), seconds, len(results))
+        _series(metrics.operations_total, operation, result).inc(results.count(result))
+    observe(_series(metrics.seconds, operation), seconds, len(results))
+
+
+@lru_cache(maxsize=256)
+def _series(metric: Counter | Histogram, *labels: str) -> Any:
+    """The library checks the labels and takes a lock for each look-up."""
+    return metric.labels(*labels)
 
 
 def observe(histogram: Histogram, amount: float, count: int) -> None:

@@ -154,6 +154,7 @@ class _Lexicon:
 
 
 _LEXICONS: Final = [_Lexicon(language) for language in LANGUAGES]
+_IN_ANY_LEXICON: Final = frozenset[str]().union(*(each.words for each in _LEXICONS))
 TRIGGERS: Final = frozenset[str]().union(*(each.triggers for each in _LEXICONS))
 
 
@@ -174,7 +175,7 @@ def has_time_word(text: str, language: Language) -> bool:
 
 
 def _lexicon_of(words: Sequence[str]) -> _Lexicon:
-    known = frozenset(words)
+    known = _IN_ANY_LEXICON.intersection(words)
     votes = [len(each.words & known) for each in _LEXICONS]
     return _LEXICONS[votes.index(max(votes))]
 

@@ -39,8 +39,9 @@ ROLES: Final = USERS | ASSISTANTS | {"system", "developer", "tool", "document"}
 
 _WORD: Final = re.compile(r"([^\W_]+)(?:['’]s\b)?")
 _MARKED: Final = re.compile(r"(?<!\S)\S*[\dA-Z_@/À-Þ]\S*|\w+\.\w\S*")
-_UNMARKED: Final = re.compile(r"(?:^|[.!?] +)[A-ZÀ-Þ]|\bI\b")
-"""Capitals that say nothing about a word."""
+_UNMARKED: Final = re.compile(r"[A-ZÀ-Þ.!?](?:(?<=^\w)|(?<=[.!?]) +[A-ZÀ-Þ]|(?<=\bI)\b)")
+"""Capitals that say nothing about a word: the first of a sentence, and "I". A pattern that begins
+with a set of characters is searched three times as fast as one that begins with alternatives."""
 _IN_IDENTIFIER: Final = re.compile(r"[\d_@/.]")
 _TITLE: Final = re.compile(r"[a-z] (?:Yesterday|Today|Tomorrow)\b")
 """With a capital inside a sentence, such a word is the name of a song or a newspaper."""

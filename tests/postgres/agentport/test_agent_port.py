@@ -28,6 +28,7 @@ from mnemesh.client import (
 )
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode
+from node.search import recall as searching
 from storage.group_commit import CommitItem
 from storage.identity.keyring import fingerprint_of
 from storage.model import id_text
@@ -433,6 +434,18 @@ async def test_a_pause_in_reading_does_not_count_for_the_deadline_of_a_frame(por
     await trio.sleep(0.4)
     await raw.say(ping[-1:])
     assert set(await answers(raw, 2)) == {1, 2}
+
+
+async def test_a_recall_that_hangs_is_refused_at_its_deadline_unless_it_was_cancelled(
+    port: Port, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(searching, "recall", lambda *_: trio.sleep_forever())
+    await port.restart(request_s=0.2)
+    raw = await port.raw()
+    cancelled, waiting = (call(number, "recall", query=TEXT) for number in (1, 2))
+    await raw.say(b"".join(map(encode, [cancelled, messages.Cancel(1), waiting])))
+    reply = await raw.hear()
+    assert (reply.id, reply.code, reply.retryable) == (2, "deadline", True)
 
 
 @pytest.mark.parametrize("order", [(True, False), (False, True)])

@@ -52,12 +52,20 @@ _SHAPES = (
     r"|A3-[A-Z0-9]{6}(?:-[A-Z0-9]{5,11}){4,5}|API-[A-Z0-9]{26}\b"  # 1Password, Octopus
     r")"
 )
+_ARMOURED = (
+    r"-----BEGIN[ A-Z0-9]{0,40}PRIVATE KEY[A-Z ]{0,8}-----"
+    r"(?P<body>(?s:(?!-----(?:BEGIN|END)).)*+)(?P<footer>-----END [A-Z0-9 ]{0,60}-----)?"
+)
+"""The header of a private key, and all that follows up to its footer or another header."""
+_KEY_LINE = r"[A-Za-z0-9+/]{16,}+=*"
+KEY_GAP_CHARS = 200
+"""How far a line of a private key may be from the one before, as in a log or a program."""
+_LOGIN = r"\w+ login(?: \S+)?(?: -\S+(?: [^\s-]\S*)?){0,6}?"
+"""As in `docker login HOST -u NAME`, and unlike in "after the login run mkdir"."""
 _IN_CONTEXT = {
-    "private key": r"(?P<value>-----BEGIN[ A-Z0-9]{0,40}PRIVATE KEY[A-Z ]{0,8}-----"
-    r"(?s:.*?)(?:-----END [A-Z0-9 ]{0,60}-----|\Z))",
     "hook": r"(?:hooks\.slack\.com/[a-z]{1,12}|discord(?:app)?\.com/api/webhooks"
     r"|webhook\.office\.com/webhookb2)/(?P<value>[\w/@+-]+)",
-    "@": r"://[^\s/:@]{0,200}:(?P<value>[^\s/]{1,500})@",
+    "@": r"://[^\s/:@\"]{0,200}:(?P<value>[^\s/]{1,500})@",
     "authorization": r"(?i)authorization[\"']?\s{0,3}[:=]\s{0,3}[\"']?[a-z-]{3,12} {1,3}"
     r"(?P<value>(?=[\w.~+/=-]{0,200}(?-i:[0-9=]|[a-z][A-Z]))[\w.~+/=-]{8,}+)(?![(\[])",
     "bearer": r"(?i)\bbearer\s{1,3}"
@@ -65,8 +73,9 @@ _IN_CONTEXT = {
     "curl": r"\bcurl\b(?:[^\n]|(?<=\\)\n){0,300}?\s(?:-u|--user)[ =]?[\"']?[^\s:]{0,200}:"
     r"(?P<value>[^\s\"']+)",
     " -p": r"\b(?:(?:mysql|mariadb)[\w-]{0,8}(?: [^\n|;]{0,200}?)? -p"
-    r"|(?:sshpass|\w+ login|mongo[a-z]{0,7})(?: [^\n|;]{0,200}?)? -p ?"
+    rf"|(?:(?:sshpass|mongo[a-z]{{0,7}})(?: [^\n|;]{{0,200}}?)?|{_LOGIN}) -p ?"
     r"|(?:sqlcmd|zip|unzip)(?: [^\n|;]{0,200}?)? -P ?)"
+    r"(?![\d.:]+:\d+\b)"  # the ports of a container
     r"(?P<value>\"[^\"\n]+\"|'[^'\n]+'|[^\s`-]\S*)",
     "redis-cli": r"redis-cli(?: [^\n|;]{0,200}?)? -a (?P<value>\S+)",
     "ldap": r"\bldap[a-z]+(?: [^\n|;]{0,200}?)? -w (?P<value>\S+)",
@@ -86,8 +95,17 @@ _COOKIES = r"(?i)(?:\bcookies?[\"']?\s?[:=]|--cookie|\s-b)\s{0,3}[\"']?([^\n\"']
 _NOT_SECRET = (
     r"(?i)(?:sha-?\d+|md5|h1|hash|digest|checksum|integrity|etag|base64|nonce|cursor|fingerprint"
     r"|ssh-\w+|nistp\d+|pub(?:lic)?[ _-]?key|[\W_]id|(?-i:Id))[\W_]{1,5}\Z|https?:\Z"
+    r"|[?&](?:list|v|si|ref|share|fbclid|gclid|igsh|utm_\w+)=\Z"
 )
 """What stands before a random text that is a hash, an id, a public key or a link."""
+_PUBLIC = (
+    r"(?:sha|Qm|AAAA|pk_|0x).*"  # hashes and public keys
+    r"|(?:[a-z0-9-]+\.)+[a-z]{2,6}/.*"  # a link without its scheme
+    r"|[13][1-9A-HJ-NP-Za-km-z]{32,33}"  # a Bitcoin address
+    r"|(?:toolu|call|msg|req|chatcmpl|run|asst|thread|file|price|prod|sub|evt|txn|seti|pi|cs_live"
+    r"|cs_test)[_-][A-Za-z0-9]+"  # the ids of model providers and of Stripe
+)
+"""Texts that are random, but not secret."""
 
 # --- by name --------------------------------------------------------------------------------------
 
@@ -95,6 +113,8 @@ _PASSWORD = frozenset(
     {"password", "passwd", "passphrase", "passcode", "pass", "pwd", "pw", "psk", "passe"}
 )
 _TOKEN = frozenset({"token", "secret", "credential", "credentials", "creds", "apikey", "pat"})
+_EVERYDAY_NAMES = ("token", "credential", "credentials", "pat")
+"""These also stand before ordinary words: a parser's token, a nurse's credentials, a first name."""
 _WEAK = frozenset(
     {"key", "keys", "auth", "sig", "tokens", "secrets", "sessionid", "phpsessid", "jsessionid"}
     | {"session", "salt", "cookie"}
@@ -147,17 +167,20 @@ _CODE = (
     r"\$[{(]?[A-Za-z_]*[A-Z_]\d?\b.*|\$[{(].*|\$[a-z_]+|[<{\[(].*|%[(\w]\w*[%)].*|%s|[*x•.]+"
     r"|[-=>|&!*]{1,2}[A-Za-z_.-]*|[A-Za-z_][\w.:]*[(\[].*|[A-Za-z_]\w*(?:(?:\.|::|->)[A-Za-z_]+)+"
     r"|[A-Z][a-z]+<.*|(?i:none|null|nil|undefined|true|false|yes|no|str|string|bytes|bool|boolean"
-    r"|int|text|any|await|new|required|optional|your[_ -].*)"
+    r"|int|text|any|await|new|required|optional|your[_ -].*)|[$€£]\d{1,4}(?:[.,]\d\d\d?)*"
 )
-"""Values that are code or placeholders."""
+"""Values that are code, placeholders or prices."""
 _PREDICATE = (
     r"\w+(?:ed|ing|ble|ly|al|ive|ous|ent|ory|ary)|(?:in)?(?:correct|valid|secure)|wrong|right|weak"
     r"|strong|empty|blank|set|unset|fine|ok|okay|good|bad|short|long|old|same|secret|safe|there"
     r"|here|gone|lost|reset|(?:un)?known|hidden|shown|stale|public|private|below|above|what|falsch"
-    r"|\w+where|missing|mismatch|forgotten|unique|simple|complex|random"
+    r"|\w+where|missing|mismatch|forgotten|unique|simple|complex|random|stolen|broken|taken|frozen"
+    r"|written|given|chosen|useless|unsafe"
     r"|\w+(?:ig|lich|isch)|(?:ab)?(?:ge|ver)\w+(?:en|t)|korrekt|sicher|unbekannt|schwach"
 )
 """What is said about a password, as opposed to the password."""
+_STATE = r"(?i)hashed|encrypted|encoded|expired|(?:un)?changed|invalid|incorrect|missing|forgotten"
+"""The same in the place of a setting's value, where any other word is the password."""
 
 # --- by a word in a sentence ----------------------------------------------------------------------
 
@@ -186,6 +209,16 @@ _IS = (
     r"is|ist|lautet|war|est|c['’]est|sera|es|será|era|é|è|e|to|je|jest|är|er|on|este|adalah|là|это"
     r"|теперь|будет|був|це|είναι|היא|هي|هو"
 )
+_NEW_CLAUSE = r"(?i)[,，、]|\s(?:and|but|und|aber|et|mais|y|pero|e|ma|mas|en|maar|i|a|ale|и|а|но)\s"
+_OTHER_LABEL = (
+    r"(?i)(?:\b(?:user|login|name|e-?mail|account|ticket|order|case|reference|invoice|id|usu[aá]rio"
+    r"|utente|utilisateur|identifiant|compte|cuenta|conta|pedido|commande|ordine|benutzer|konto"
+    r"|n[uú]m[eé]ro|логин|логін|номер|заказ\w{0,2}|имя|παραγγελ\w+|用户名|账号|订单号)"
+    r"|name|naam|number|nummer)\W{0,3}(?:(?:is|ist|es|est|é|è|to|是)\W{0,3})?\Z"
+)
+"""What stands before a value that is said to be something else, as in "my username is …"."""
+_OWNER = r"(?i)\b(?:my|your|our|his|her|their|the|new|old) (?:\w+ )?\Z"
+"""What stands before "password" in a sentence, and seldom in code."""
 _MARK = r":(?!\d\d\b)|：|\s[-–—=]\s|->|→"
 _LINK = (
     rf"(?:(?P<mark>{_MARK})|(?<!\w)(?P<verb>(?i:{_IS}))(?=[\s:])|[是为為はが는은]|คือ)"
@@ -214,6 +247,8 @@ def without_credentials(text: str) -> str:
 
 def credential_spans(text: str) -> list[Span]:
     """The credentials in a text, in the order of their starts; they may overlap."""
+    if _is_bare_password(text):
+        return [(0, len(text))]
     lower = text.lower()
     named = [*_by_name(text, lower), *_by_word(text, lower)]
     _is_spaced.cache_clear()  # it must not keep the text
@@ -229,6 +264,32 @@ def replaced(text: str, spans: list[Span], mark: str) -> str:
             kept += [text[done:start], mark]
         done = max(done, end)
     return "".join([*kept, text[done:]])
+
+
+def _is_bare_password(text: str) -> bool:
+    """Whether a whole message is one, as the answer to "Please enter your password" is."""
+    if not re.fullmatch(r"[A-Za-z\d!@#$%^&*?+-]{8,40}\s*", text):
+        return False
+    kinds = ("[a-z]", "[A-Z]", r"\d", "[!@#$%^&*]")
+    return all(re.search(kind, text) for kind in kinds) and _is_strong_password(text.strip())
+
+
+def _private_keys(text: str) -> Iterator[Span]:
+    """Keys in PEM and its like, also without a footer. People also write about the header alone."""
+    for found in re.finditer(_ARMOURED, text):
+        body_start, body_end = found.span("body")
+        end = body_start
+        for line in re.compile(_KEY_LINE).finditer(text, body_start, body_end):
+            if line.start() - end > KEY_GAP_CHARS:
+                break
+            if len(line[0]) >= 60 or _word_length(line[0]) < 4:
+                end = line.end()
+        has_lines = end > body_start
+        is_one_word = re.fullmatch(r"\s*[\w+/=]+\s*", found["body"]) is not None
+        if found["footer"] and (is_one_word or (has_lines and body_end - end <= KEY_GAP_CHARS)):
+            yield found.span()
+        elif has_lines:
+            yield found.start(), end
 
 
 def _by_format(text: str) -> Iterator[Span]:
@@ -278,7 +339,7 @@ def _has_key_after_prefix(word: str) -> bool:
 def _is_unlabelled_key(word: str, text: str, start: int) -> bool:
     """Whether a run is random in both cases, which hexadecimal hashes and UUIDs are not."""
     body = max(word.split("."), key=len)
-    if not 30 <= len(body) <= 200 or word.startswith(("sha", "Qm", "AAAA", "pk_", "0x")):
+    if not 30 <= len(body) <= 200 or re.fullmatch(_PUBLIC, word):
         return False
     upper = sum(map(str.isupper, body))
     lower = sum(map(str.islower, body))
@@ -304,6 +365,8 @@ def _by_context(text: str, lower: str) -> Iterator[Span]:
                     r"""["']?(?:\$[{(]?[A-Z_]{2}|\$[{(]|[<{\[]).*""", found["value"]
                 ):
                     yield found.span("value")
+    if "private key" in lower:
+        yield from _private_keys(text)
     if "kind: secret" in lower:  # Kubernetes
         for block in re.finditer(r"(?m)^(?:data|stringData):\n((?:[ \t].*\n?)+)", text):
             pairs = re.compile(r"(?m)^\s+[\w.-]+: +([^\s{$|].*)").finditer(text, *block.span(1))
@@ -366,7 +429,7 @@ def _near_word(text: str, word: str, start: int) -> list[Span]:
         return []
     end += len(suffix)
     is_english = word in _PASSWORD  # `_by_name` has seen its settings, and code is full of it
-    if is_english and (suffix or text[start - 1 : start].strip(" \n*(")):
+    if is_english and (suffix not in ("", "s") or text[start - 1 : start].strip(" \n*(")):
         return []
     is_certain = word not in _AMBIGUOUS_WORDS
     if is_certain and not is_english and (span := _value_after(text, start, end, "password")):
@@ -380,9 +443,15 @@ def _near_word(text: str, word: str, start: int) -> list[Span]:
         *_linked_after(text, end, last, is_certain=is_certain),
         *_linked_before(text, first, start),
     ]
-    if linked or is_english or not is_certain:
+    is_prose = not is_english or re.search(_OWNER, text[max(start - 30, 0) : start])
+    if not (is_certain and is_prose):
         return linked
-    return [*_unlinked(text, first, start), *_unlinked(text, end, last)]
+    return [
+        *linked,
+        *([] if linked or is_english else _unlinked(text, first, start)),
+        *_unlinked(text, end, last),
+        *_on_next_line(text, last),
+    ]
 
 
 def _linked_after(text: str, end: int, last: int, *, is_certain: bool) -> Iterator[Span]:
@@ -393,6 +462,8 @@ def _linked_after(text: str, end: int, last: int, *, is_certain: bool) -> Iterat
         if found is None:
             continue
         value = _trimmed(found)
+        if _is_something_else(text[end : link.start()], value):
+            continue
         value_end = found.start() + len(value)
         ends_sentence = re.compile(r"\.?[ \t\r]*(?:\n|\Z)").match(text, value_end)
         if says_whose and link["mark"] and ends_sentence and re.fullmatch("[A-Za-z]{6,}", value):
@@ -417,11 +488,36 @@ def _unlinked(text: str, first: int, last: int) -> Iterator[Span]:
     """Words that can hardly be anything else, as in "veritabanı şifresi …"."""
     for found in _value_pattern(text).finditer(text, first, last + SENTENCE_CHARS):
         value = _trimmed(found)
-        has_both_cases = not (value.islower() or value.isupper() or value.isdigit())
-        is_name = re.fullmatch(r"[A-Za-z]+\d{1,2}|[A-Za-z]*#\d+", value)  # `Windows11`, `PR#482`
-        is_strong = (has_both_cases or re.search(r"[!@#$%^&*]", value)) and not is_name
-        if found.start() < last and is_strong and _looks_like_password(value):
-            yield found.start(), found.start() + len(value)
+        start = found.start() + value.startswith("(")
+        end = found.start() + len(value)
+        is_candidate = start < last and _is_strong_password(text[start:end])
+        if is_candidate and not _is_something_else(text[first:start], value):
+            yield start, end
+
+
+def _on_next_line(text: str, sentence_end: int) -> Iterator[Span]:
+    """A password that has the line below its sentence to itself."""
+    line = re.compile(r"\.?[ \t\r]*\n\s{0,8}(\S{6,64})[ \t\r]*(?:\n|\Z)").match(text, sentence_end)
+    if line and _is_strong_password(line[1]):
+        yield line.span(1)
+
+
+def _is_something_else(between: str, value: str) -> bool:
+    """Whether the words between a password's name and a value give that value another label.
+
+    In "the password of my account is …", the label only says whose password it is.
+    """
+    if re.search(r"[!$%^&*]", value) or not re.search(_OTHER_LABEL, between):
+        return False
+    last_clause = re.split(_NEW_CLAUSE, between)[-1]
+    return not re.search(rf"(?i)\s(?:{_OF})\s", last_clause)
+
+
+def _is_strong_password(value: str) -> bool:
+    has_both_cases = not (value.islower() or value.isupper() or value.isdigit())
+    has_sign = re.search(r"[!@#$%^&*]", value) is not None
+    is_name = re.fullmatch(r"[A-Za-z]+-?\d{1,2}!*|[A-Za-z]*#\d+", value)  # `Windows11`, `PR#482`
+    return (has_both_cases or has_sign) and not is_name and _looks_like_password(value)
 
 
 def _value_pattern(text: str, before: str = "") -> re.Pattern[str]:
@@ -552,16 +648,24 @@ def _is_assigned_secret(name: str, value: str, kind: str, *, is_set: bool) -> bo
         is_hash = name.lower() == "key" and re.fullmatch(r"[0-9a-f-]+", bare)
         is_hash = is_hash or ("session" in name.lower() and re.search(r"[0-9a-f]{8}-", bare))
         return len(bare) >= 16 and name != "PASS" and _looks_random(bare) and not is_hash
-    if re.search(r"(?i)pass(?:word|wd)|pwd|token|secret|key", bare) and not re.search(r"\d", bare):
+    is_phrase = " " in bare
+    repeats_name = re.search(r"(?i)pass(?:word|wd)|pwd|token|secret|key", bare)
+    if repeats_name and (is_phrase or not re.search(r"\d", bare)):
         return (
             bare != value
             and kind == "password"
             and bare.lower() not in name.lower()
-            and (" " not in bare)
+            and not is_phrase
         )
     if kind == "token":
+        is_plain = is_phrase or re.fullmatch(r"[A-Za-z][a-z]*(?:-[a-z]+)?", bare)
+        if is_plain and name.lower() in _EVERYDAY_NAMES:
+            return False
         is_long = len(bare) >= (8 if bare != value or name.isupper() else 24)
         return (is_long and not bare.isdigit()) or (len(bare) >= 8 and _looks_random(bare))
+    is_amount = re.search(r"pass(?![a-z])", name) and re.fullmatch(r"\d{1,3}", value)
+    if is_amount or re.fullmatch(_STATE, value):  # as in `annual_pass = 100`
+        return False
     is_word = bare == value and re.fullmatch(r"[^\W\d]+(?:-[^\W\d]+)*", bare)
     return len(bare) >= 3 and (is_set or not is_word)
 
@@ -571,6 +675,9 @@ def _is_spoken_secret(value: str, kind: str, *, is_after_verb: bool) -> bool:
     bare = value.strip("\\\"'`")
     if _is_code(bare):
         return False
+    if stressed := re.fullmatch(r"\**([^\W\d]+)(?:!+|[:!]?\*+:?)", bare):  # as in "**Hashing**"
+        is_predicate = re.fullmatch(_PREDICATE, stressed[1].lower())
+        return kind == "password" and is_after_verb and len(bare) >= 6 and not is_predicate
     if kind != "password":
         is_hash = kind == "weak" and re.fullmatch(r"[0-9a-f-]+", bare)
         return len(bare) >= (12 if kind == "token" else 20) and _looks_random(bare) and not is_hash

@@ -5,7 +5,7 @@ and people write about the tag itself. So the surroundings decide what an unclos
 
 | the tag                                                       | hides                    |
 |---------------------------------------------------------------|--------------------------|
-| touches the next word, or begins a sentence                   | the rest of the message  |
+| touches the next word, begins a sentence or ends a line       | the rest of the message  |
 | is in quotes, code or a log, or stands for a noun or a value  | nothing                  |
 | is anywhere else                                              | the rest of its sentence |
 """
@@ -28,7 +28,7 @@ _BEFORE_MENTION = (
     r"""(?i)(?:[=\[{"'“‘„«]|= |\b(?:tags?|elements?|balise|etiqueta|marcador|тег\w{0,3}) )\Z"""
 )
 _AFTER_MENTION = (
-    r"""(?i)[.,;:)\]}?"'”’“»*。，？](?![^\W_])|-\w|\s?(?:标签|標籤|タグ|태그)"""
+    r"""(?i)[.,;)\]}?"'”’“»*。，？](?![^\W_])|:\d|-\w|\s?(?:标签|標籤|タグ|태그)"""
     r"|\s(?:tag|element|marker|placeholder|block|section|syntax|feature)s?\b"
 )
 _BEFORE_NOUN = (
@@ -36,12 +36,20 @@ _BEFORE_NOUN = (
     r"|prints?|says?|type|write|see|why|what|when|if|that) \Z"
 )
 _AFTER_NOUN = (
-    r"(?i)\s*\Z| *\r?\n| (?:and|or|but|so|on|in|at|to|for|with|from|by|as|is|was|are|not|instead"
-    r"|around|before|after|when|if|here|there|everywhere|works?|means?|do|does|hides?|shows?)\b"
+    r"(?i)\s*\Z| *\r?\n|:| (?:and|or|but|so|on|in|at|to|for|with|from|by|as|is|was|are|not the"
+    r"|not a|instead|around|before|after|when|if|here|there|everywhere|works?|means?|do|does|hides?"
+    r"|shows?)\b"
 )
+_BEFORE_SUBJECT = r"(?i)\b(?:why|what|when|where|how) (?:is|was|does|did|would|can|should) \Z"
+"""The tag is what a question asks about."""
+_ANNOUNCES = r"(?i)\b(?:is|was|are) \Z"
+"""If the tag then ends its line, the next line has what was announced."""
 _BEFORE_SENTENCE = r"(?:\A[\s>*#-]*|[.!?。！？]\s*)\Z"
 _SENTENCE_END = r"(?<!\b[A-Z][a-z])(?=[.!?](?:\s|\Z))|(?=[\n。！？])|\Z"
-_TIME_OF_LOG = r"\d\d:\d\d:\d\d"
+_LINE_OF_LOG = (
+    r"(?i)\d\d:\d\d:\d\d|\w\[\d+\]:|\A\W*\w*(?:error|exception|warn|warning|fatal|fault|debug)[]:]"
+)
+"""A time, a process with its id, or a level."""
 NEAR_CHARS = 200
 """How far back a tag's line is read."""
 
@@ -53,7 +61,7 @@ def private_spans(text: str) -> list[Span]:
     spans = []
     unclosed: list[re.Match[str]] = []
     for tag in re.finditer(TAG, text):
-        if _is_named(text, tag):
+        if _is_named(text, tag) or _is_class(text, tag):
             continue
         if not tag["slash"]:
             unclosed.append(tag)
@@ -78,7 +86,19 @@ def _is_named(text: str, tag: re.Match[str]) -> bool:
     before = text[max(tag.start() - 4, 0) : tag.start()]
     after = text[tag.end() : tag.end() + 8]
     is_called_a_tag = before.lower() == "the " and re.match(r" tags?\b", after) is not None
-    return is_called_a_tag or before[-1:] + after[:1] in _QUOTES
+    opens_quotation = re.match(r".[A-Za-z0-9]", after) is not None
+    return is_called_a_tag or (before[-1:] + after[:1] in _QUOTES and not opens_quotation)
+
+
+def _is_class(text: str, tag: re.Match[str]) -> bool:
+    """Whether a tag names a class, as in `List<Private>` and `<Private><Dashboard/></Private>`."""
+    if not tag[0].startswith("<Private"):
+        return False
+    before = text[max(tag.start() - 1, 0) : tag.start()]
+    after = text[tag.end() : tag.end() + NEAR_CHARS]
+    is_type_argument = before.isalnum() and re.match(r"[ (;,.>\[)]|\Z", after) is not None
+    has_children = re.match(r"\s*(?:<\w|\{)", after) is not None
+    return (is_type_argument and "</Private>" not in after) or has_children or tag[0].endswith("/>")
 
 
 def _hidden_by(text: str, unclosed: list[re.Match[str]]) -> Iterator[Span]:
@@ -99,7 +119,8 @@ def _hidden_by(text: str, unclosed: list[re.Match[str]]) -> Iterator[Span]:
             return
         if fences % 2 or _is_mention(line, after):
             continue
-        if re.search(_BEFORE_SENTENCE, line) or line.rstrip().endswith(":"):
+        is_beside_colon = line.rstrip().endswith(":") or after.startswith(":")
+        if re.search(_BEFORE_SENTENCE, line) or is_beside_colon or _ends_line(after):
             yield tag.start(), len(text)
             return
         if tag.start() >= hidden_to:
@@ -109,12 +130,20 @@ def _hidden_by(text: str, unclosed: list[re.Match[str]]) -> Iterator[Span]:
             yield tag.start(), hidden_to
 
 
+def _ends_line(after: str) -> bool:
+    """Whether a tag before this text is the last thing in its line, and another line follows."""
+    return re.match(r" *\r?\n\s*\S", after) is not None
+
+
 def _is_mention(line: str, after: str) -> bool:
     """Whether a tag between these texts is in code or a log, or stands for a noun or a value."""
     is_in_code = line.count("`") % 2 == 1
-    is_in_log = re.search(_TIME_OF_LOG, line) and not re.search(r"[.!?] \Z", line)
+    is_in_log = re.search(_LINE_OF_LOG, line) and not re.search(r"[.!?] \Z", line)
     is_indented_value = re.fullmatch(r"\s+[\w .-]+: ", line)
     word = line[-16:]
-    is_noun = re.search(_BEFORE_NOUN, word) and re.match(_AFTER_NOUN, after)
+    is_announced = re.search(_ANNOUNCES, word) and _ends_line(after) and ": " not in line
+    is_noun = re.search(_BEFORE_SUBJECT, word) or (
+        re.search(_BEFORE_NOUN, word) and re.match(_AFTER_NOUN, after) and not is_announced
+    )
     has_sign = re.search(_BEFORE_MENTION, word) or re.match(_AFTER_MENTION, after)
     return bool(is_in_code or is_in_log or is_indented_value or is_noun or has_sign)

@@ -54,7 +54,7 @@ def without_context(text: str) -> str:
 
 
 def without_private(text: str) -> str:
-    """The text without its `<private>` elements; one that is never closed extends to the end."""
+    """The text without what `<private>` hides."""
     return replaced(text, private_spans(text), "")
 
 

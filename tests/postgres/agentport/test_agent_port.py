@@ -439,7 +439,10 @@ async def test_a_pause_in_reading_does_not_count_for_the_deadline_of_a_frame(por
 async def test_a_recall_that_hangs_is_refused_at_its_deadline_unless_it_was_cancelled(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(searching, "recall", lambda *_: trio.sleep_forever())
+    async def hang(*_: Any) -> None:
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(searching, "recall", hang)
     await port.restart(request_s=0.2)
     raw = await port.raw()
     cancelled, waiting = (call(number, "recall", query=TEXT) for number in (1, 2))

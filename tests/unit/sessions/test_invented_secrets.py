@@ -89,6 +89,8 @@ SENTENCES: Final = (
     ),
     *("Password (staging): {}", "admin password -> {}", "{} is the staging db admin password"),
     *("Пароль от тестовой базы:\n{}", "The password Ann gave me yesterday is {}"),
+    *("here is my password\n{}", "my password is ({})", "The password of my account is {}"),
+    *("I forgot my login, and the password for that user is {}", "I set my password, it is {}"),
 )
 LOG_LINES: Final = (
     "commit {sha} Merge pull request #{n} from acme/fix-token-refresh",
@@ -242,7 +244,70 @@ def test_a_plain_password_is_found_where_the_sentence_points(place: str, passwor
         "Le mot de passe est trop court. Ubuntu24 le refuse.",
         "密码重置功能在iPhone15上失败",
         "Passwort vergessen funktioniert auf Windows11 nicht, siehe PR#482",
+        "I forgot my password and my username is ann1987",
+        "I forgot my password, my username is Ann1987",
+        "Password reset ticket is INC0012345",
+        "Mein Passwort funktioniert nicht, Bestellnummer ist DE-4482913",
+        "Я забыл пароль, мой логин: ivan1987",
+        "Olvidé mi contraseña y mi usuario es ana1987",
+        "Ο κωδικός παραγγελίας είναι GR4482913",
+        "My password was fine yesterday. Now my password is stolen.",
+        "My password is working! Thanks for the password manager!",
+        "Ich habe mein Passwort vergessen, Hilfe!",
+        "1. **Password Hashing**: use a slow hash.\n2. **Check your password manager**",
+        "I forgot my password\nThanks!",
+        "user.password = hashed",
+        '{"password": "Password must be at least 8 characters"}',
     ],
 )
 def test_talk_about_passwords_stays(text: str) -> None:
     assert without_credentials(text) == text
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'Pat: "I will bring the cake tomorrow"',
+        "CREDENTIALS: Registered nurse since 2010",
+        "Rent PW: $450",
+        "annual_pass_adult = 100",
+        'fetch(url, { credentials: "same-origin" })',
+        "SyntaxError: Unexpected token: 'function'",
+        "after login run mkdir -p build/out",
+        "On the first login I run docker run -p 8080:80 nginx",
+        "docker run --name mongo -p 27017:27017 mongo",
+        "See docs.example.org/sheets/d/1BxiKVt0XRB5nFMdKvCdBZjgmUUqptlbs74OgvE2upms/edit",
+        "https://video.example/playlist?list=PLrAXtmEqZgOeiKm4sgNOknGvNjby9efdf",
+        "Send it to 1A2zQ1eP5QGefi2DMPTfTL5SLmv7DivgNb",
+        "The call toolu_01H7xjxYSunGR7kMwPDzgH5T failed for price_1MoBy5LkdIwHu7ixZhnatTbH",
+        'if (pem.startsWith("-----BEGIN PRIVATE KEY-----")) {\n  loadPrivateKeyFromString(pem);\n}',
+        "My key starts with -----BEGIN OPENSSH PRIVATE KEY----- but the server wants RSA. Why?",
+        "Include the `-----BEGIN PRIVATE KEY-----` and `-----END PRIVATE KEY-----` lines.",
+        "Windows11!",
+        '{"@context":"http://example.org","value":"1,148","address":{"@type":"Place"}}',
+    ],
+)
+def test_what_only_resembles_a_credential_stays(text: str) -> None:
+    assert without_credentials(text) == text
+
+
+@pytest.mark.parametrize(
+    "place",
+    ["The passwords are {} and {}", "I changed my password from {} to {}", "{}"],
+)
+def test_each_of_several_passwords_is_found_and_so_is_one_alone(place: str) -> None:
+    sent = place.format("Heron2023!", "Otter#41x")
+    assert without_credentials(sent) == place.format(REDACTED, REDACTED)
+
+
+@pytest.mark.parametrize("between", ["\n", "\\n", '\\n" +\n  "', "\nJan 8 12:00:01 deploy: "])
+@pytest.mark.parametrize("has_footer", [True, False])
+def test_a_private_key_goes_and_the_question_after_it_stays(between: str, has_footer: bool) -> None:
+    rng = random.Random(0)
+    lines = [base64.b64encode(rng.randbytes(48)).decode() for _ in range(5)]
+    footer = ["-----END RSA PRIVATE KEY-----"] if has_footer else []
+    key = between.join(
+        ["-----BEGIN RSA PRIVATE KEY-----", "Proc-Type: 4,ENCRYPTED", *lines, *footer]
+    )
+    question = "\nWhy is it refused? I use OpenSSL 3."
+    assert without_credentials(f"Here:\n{key}{question}") == f"Here:\n{REDACTED}{question}"

@@ -3240,6 +3240,7 @@ class Operations:
         pinned: bool | None = None,
         visibility: Literal["global", "private", "archived"] | None = None,
         metadata: Mapping[str, Any] | None = None,
+        scrub: bool | None = None,
     ) -> types.ChangedMemory | types.Count:
         """Change a memory, or all that match; returns the memory or the number changed.
 
@@ -3269,6 +3270,7 @@ class Operations:
                 "pinned": pinned,
                 "visibility": visibility,
                 "metadata": metadata,
+                "scrub": scrub,
             },
             is_read=False,
         )

@@ -403,6 +403,7 @@ class ChangedMemory(Record, frozen=True, kw_only=True):
     node: str | None = None
     tags: list[str]
     recovered_from: str
+    scrubbed: bool | None = None
 
 
 class ChangedSetting(Record, frozen=True, kw_only=True):

@@ -197,7 +197,7 @@ async def _answer(call: Call, given: Input) -> JsonObject:
 
 async def _remember(sender: Sender, given: Mapping[str, Any], context: str) -> ShownTask:
     """The sender is another agent, so no person has chosen the text."""
-    return await _answering(remember, _stored)(sender, {"scrub": True, **given}, context)
+    return await _answering(remember, _stored)(sender, {**given, "scrub": True}, context)
 
 
 def _stored(answer: Mapping[str, Any]) -> dict[str, Any]:

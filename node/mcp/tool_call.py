@@ -13,6 +13,8 @@ from node.access.refusals import AccessDenied
 from node.admin.operations.status import status
 from node.api.inputs import int_if_integral, parse
 from node.api.operation import Call, Operation
+from node.memory.operations.writes import remember
+from node.memory.writing.scrubbing import place_of
 from node.services import Services
 from node.validation import not_allowed
 from storage.errors import InvalidInput
@@ -122,7 +124,9 @@ class ToolCall(msgspec.Struct, frozen=True):
     async def scrub(self, given: dict[str, Any], *names: str) -> bool:
         """Scrub these arguments in place; returns whether something was removed."""
         written = {name: given[name] for name in names if name in given}
-        scrubbed = await self.services.scrubbing.fields(written)
+        if not written:
+            return False
+        scrubbed = await self.services.scrubbing.fields(place_of(self.caller(remember)), written)
         given |= scrubbed
         return bool(scrubbed != written)
 

@@ -183,11 +183,12 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 
 async def _update(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    is_scrubbed = await call.scrub(given, "content", *_LABELS)
-    memory = shown_fields(as_json(memory_info(call.services, await call.run(writes.modify, given))))
+    has_lost_labels = await call.scrub(given, *_LABELS)
+    done: writes.Modified = await call.run(writes.modify, given | {"scrub": True})
+    memory = shown_fields(as_json(memory_info(call.services, done.memory)))
     (memory,) = fitting([memory], PAGE_TOKENS)
     text = f"changed\n{in_detail(memory, memory['agent'], call.zone)}"
-    return ToolAnswer(memory, text).scrubbed_if(is_scrubbed)
+    return ToolAnswer(memory, text).scrubbed_if(done.is_scrubbed or has_lost_labels)
 
 
 async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:

@@ -41,6 +41,7 @@ from node.contexts.standing import Kind, read_claims
 from node.contexts.tokens import tokenizer
 from node.embed.embedder import bundled_token_weights
 from node.memory.operations.results import OutdatedFact
+from node.memory.writing.scrubbing import place_of
 from node.process.roles import Role
 from node.search.degraded import CATCHING_UP, COLD_NOT_SEARCHED, NOT_ASKED, NOT_IN_STEP, WENT_BACK
 from node.search.mesh.default_reach import may_miss_shared
@@ -229,6 +230,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         return PromptContext("", 0, [], 0, [WENT_BACK])
     key = None if given.session is None else session_key(agent, given.session)
     await _load_events_and_tokenizer(call)
+    await services.scrubbing.hear(place_of(agent, given.session), given.query)
     recall_input = _recall_input(agent, given)
     entries = Entries(search, agent, given.repository)
     is_for_assistant = given.repository is not None or bool(given.folder)

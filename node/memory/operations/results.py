@@ -98,6 +98,7 @@ class ChangedMemory(MemoryInfo, kw_only=True):
     """A modified or recovered memory; `recovered_from` is the id that it had before."""
 
     recovered_from: str
+    scrubbed: Omittable[bool] = UNSET  # credentials or private text were removed from its new text
 
 
 class NewMemory(ReadFields, kw_only=True):
@@ -261,11 +262,14 @@ def stored_fields(info: MemoryInfo) -> dict[str, Any]:
     return fields
 
 
-def changed_memory(call: Call, former_id: MemoryId, memory: Memory) -> Reply[ChangedMemory]:
+def changed_memory(
+    call: Call, former_id: MemoryId, memory: Memory, *, is_scrubbed: bool = False
+) -> Reply[ChangedMemory]:
     """As `tagged_memory`, after a change."""
     changed = _described(
         ChangedMemory, call.services, memory, tags=[*memory.tags], recovered_from=id_text(former_id)
     )
+    changed.scrubbed = is_scrubbed or UNSET
     return Reply(changed, headers={"ETag": f'"{changed.version}"'})
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
 from operator import ne
-from typing import Annotated, Any, ClassVar, Final, TypeAlias, TypeVar, cast
+from typing import Annotated, Any, ClassVar, Final, NamedTuple, TypeAlias, TypeVar, cast
 
 from msgspec import UNSET, structs
 from pydantic import ConfigDict, Field, ValidationError, WrapValidator
@@ -70,13 +70,14 @@ from node.memory.writing.remember import (
     remember_conversation,
     remember_each,
 )
-from node.memory.writing.scrubbing import Said, conversation_of
+from node.memory.writing.scrubbing import Said, place_of
 from node.memory.writing.writer import RememberResult
 from node.search.operations.recall import OwnFilters, resolve_filters
 from node.validation import field_error, validation_message
 from storage.conversations import TURN
 from storage.errors import ContentTooLarge, InvalidInput, MnemeshError
-from storage.model import AgentProfile, Memory, ProjectId, default_visibility, id_text
+from storage.model import AgentProfile, Memory, MemoryId, ProjectId, default_visibility, id_text
+from storage.rows.memory import memories
 
 T = TypeVar("T")
 _ETAG: Final = re.compile(r'"([0-9a-f]{16})"')
@@ -317,6 +318,15 @@ class ModifyInput(Input):
     pinned: bool | None = None
     visibility: VisibilityField | None = None
     metadata: Metadata | None = None
+    # Remove credentials and `<private>` text from `content`. By default, only a turn is scrubbed.
+    scrub: bool | None = None
+
+
+class Modified(NamedTuple):
+    """A changed memory, and whether something was removed from its new text."""
+
+    memory: Memory
+    is_scrubbed: bool
 
 
 class StoredChunks(Result):
@@ -449,7 +459,7 @@ async def _remember_chunks(
         raise InvalidInput("facts and chunks cannot be combined")
     if given.hints is not None:
         raise InvalidInput("hints and chunks cannot be combined")
-    texts = await call.services.scrubbing.fields(chunks) if draft.scrub else chunks
+    texts = await call.services.scrubbing.fields(place_of(draft), chunks) if draft.scrub else chunks
     done = await remember_chunks(call.services.writing, draft, texts)
     call.services.metrics.memory.deduped_total.inc(done.duplicates)
     return structs.replace(done, scrubbed=texts != chunks)
@@ -462,7 +472,7 @@ async def _remember_facts(
     hints = given.hints or []
     if draft.scrub:  # together, since a fact may repeat what is removed from its text
         sent = [draft.content, payloads, hints]
-        content, payloads, hints = await call.services.scrubbing.fields(sent)
+        content, payloads, hints = await call.services.scrubbing.fields(place_of(draft), sent)
         draft = replace(draft, content=content, is_scrubbed=[content, payloads, hints] != sent)
     agent = call.agent(given.agent_id)
     done = await remember_facts(
@@ -483,9 +493,8 @@ async def _remember_messages(
     draft = make_draft(call, given)
     sent = turns = turns_of(messages)
     if given.scrub is not False:
-        conversation = draft.sequence and conversation_of(draft, draft.sequence)
         said = [Said(turn.text, turn.role) for turn in sent]
-        scrubbed = await call.services.scrubbing.messages(conversation, said)
+        scrubbed = await call.services.scrubbing.messages(place_of(draft, draft.sequence), said)
         turns = [
             structs.replace(turn, text=each.text or (turn.text and REDACTED))
             for turn, each in zip(sent, scrubbed, strict=True)
@@ -683,10 +692,11 @@ def _project_for(call: Call, agent: AgentProfile, name: str | None) -> ProjectId
     return agent.project_id
 
 
-def _modified(call: Call, given: ModifyInput, done: Memory | int) -> Reply[ChangedMemory | Count]:
+def _modified(call: Call, given: ModifyInput, done: Modified | int) -> Reply[ChangedMemory | Count]:
     if isinstance(done, int):
         return Reply(Count(done))
-    return changed_memory(call, given.id or done.id, done)
+    former_id = given.id or done.memory.id
+    return changed_memory(call, former_id, done.memory, is_scrubbed=done.is_scrubbed)
 
 
 @operation(
@@ -699,7 +709,7 @@ def _modified(call: Call, given: ModifyInput, done: Memory | int) -> Reply[Chang
     idempotent=True,
     idempotent_without="if_version",  # a second attempt would conflict with the first
 )
-async def modify(call: Call, given: ModifyInput) -> Memory | int:
+async def modify(call: Call, given: ModifyInput) -> Modified | int:
     """Change a memory, or all that match; returns the memory or the number changed."""
     given = _with_if_match(given, call.headers.get("if-match", "*").strip())
     if given.id is None and given.filters is None:
@@ -723,9 +733,12 @@ async def modify(call: Call, given: ModifyInput) -> Memory | int:
     agent = call.writer(given.agent_id, general=given.general or not has_text)
     if given.id is not None:
         (memory_id,) = await present_ids(context, agent, [given.id])
-        return await modifying.modify(
+        content = await _new_text(call, agent, memory_id, given)
+        changes = replace(changes, content=content)
+        memory = await modifying.modify(
             context, agent, memory_id, changes, if_version=given.if_version, actor=actor
         )
+        return Modified(memory, is_scrubbed=content != given.content)
     if given.if_version is not None:
         raise InvalidInput("if_version and filters cannot be combined")
     return await modify_matching(
@@ -736,6 +749,24 @@ async def modify(call: Call, given: ModifyInput) -> Memory | int:
         actor=actor,
         check=lambda: call.current(agent.id),
     )
+
+
+async def _new_text(
+    call: Call, agent: AgentProfile, memory_id: MemoryId, given: ModifyInput
+) -> str | None:
+    """The `content` of a change, scrubbed on request or if the memory is a turn."""
+    if given.content is None or given.scrub is False:
+        return given.content
+    if given.scrub:
+        scrubbed: str = await call.services.scrubbing.fields(place_of(agent), given.content)
+        return scrubbed
+    rows = await call.services.db.read_committed(memories.by_ids, [memory_id])
+    turn = next((row for row in rows if TURN in (row.type, row.source_type, given.type)), None)
+    if turn is None or not agent.owns(turn):
+        return given.content
+    said = [Said(given.content, turn.who)]
+    (done,) = await call.services.scrubbing.messages(place_of(turn, turn.sequence), said)
+    return done.text or REDACTED
 
 
 def _with_if_match(given: ModifyInput, tag: str) -> ModifyInput:

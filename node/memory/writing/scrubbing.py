@@ -1,21 +1,25 @@
 """Scrubs what no person chose to store: the turns of conversations, and the notes of models.
 
 A reply may repeat what an earlier message has hidden, so the node keeps the fingerprints of hidden
-text for each conversation. They stay in RAM, since anyone who had them could test a guess.
+text for each conversation. They stay in RAM, since anyone who had them could test a guess. A
+model's note names no conversation, and is taken to follow the last one of its user.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 import trio
+from cachetools import LRUCache
 
+from mnemesh.private_text import private_spans
 from mnemesh.scrub import REDACTED, Scrubber, without_credentials
 from node.memory.writing.drafts import Draft
-from storage.model import Owned
+from storage.model import AgentProfile, Owned, ProjectId
 from storage.text.question import USERS
+from storage.users import UserId
 
 INLINE_CHARS: Final = 1 << 14
 """Maximum characters that are scrubbed on the event loop (2 ms); more go to a thread."""
@@ -25,6 +29,16 @@ MAX_NAMED_CHARS: Final = 500
 """A longer value is not a credential as a whole."""
 MAX_CLEAN: Final = 100_000
 """Messages that are known to need no scrubbing, so that a resent history is not read again."""
+MAX_USERS: Final = 10_000
+"""Users whose last conversation is known to have hidden something."""
+
+
+class Place(NamedTuple):
+    """Where a text is said: in a conversation, which a project's agents can share, or in a note."""
+
+    project_id: ProjectId | None
+    user_id: UserId | None
+    sequence: str | None = None
 
 
 class Said(NamedTuple):
@@ -47,21 +61,40 @@ class Scrubbing:
 
     def __init__(self) -> None:
         self._scrubbers: dict[int, Scrubber] = {}
+        self._last_conversations: LRUCache[int, int] = LRUCache(MAX_USERS)
         self._clean: set[int] = set()
 
-    async def messages(self, conversation: Hashable, said: Sequence[Said]) -> list[Scrubbed]:
-        """Scrub messages of one conversation. With None for it, nothing is kept for later calls."""
-        key = hash(conversation)
+    async def messages(self, place: Place, said: Sequence[Said]) -> list[Scrubbed]:
+        """Scrub messages of one conversation, or the parts of one note."""
+        user = hash((place.project_id, place.user_id))
+        if place.sequence is None:
+            last = self._scrubbers.get(self._last_conversations.get(user, 0))
+            scrubber = Scrubber() if last is None else Scrubber(set(last.hidden))
+            return await self._scrub_inline_or_in_thread(scrubber, said)
+        key = hash(place)
         scrubber = self._scrubbers.get(key) or Scrubber()
+        done = await self._scrub_inline_or_in_thread(scrubber, said)
+        if scrubber.hidden:
+            self._keep(key, scrubber)
+            self._last_conversations[user] = key
+        else:
+            self._last_conversations.pop(user, None)
+        return done
+
+    async def hear(self, place: Place, prompt: str) -> None:
+        """Learn what a prompt hides. The model writes its notes before the prompt is stored."""
+        if private_spans(prompt):
+            conversation = place._replace(sequence=place.sequence or "")
+            await self.messages(conversation, [Said(prompt, "user")])
+
+    async def _scrub_inline_or_in_thread(
+        self, scrubber: Scrubber, said: Sequence[Said]
+    ) -> list[Scrubbed]:
         unread = (each for each in said if scrubber.hidden or hash(each.text) not in self._clean)
         unread_chars = sum(len(each.text) for each in unread)
         if unread_chars > INLINE_CHARS:
-            done = await trio.to_thread.run_sync(self._scrub, scrubber, said)
-        else:
-            done = self._scrub(scrubber, said)
-        if scrubber.hidden and conversation is not None:
-            self._keep(key, scrubber)
-        return done
+            return await trio.to_thread.run_sync(self._scrub, scrubber, said)
+        return self._scrub(scrubber, said)
 
     def _scrub(self, scrubber: Scrubber, said: Sequence[Said]) -> list[Scrubbed]:
         """All messages are read first, so that a retry of the call gets the same result."""
@@ -92,11 +125,10 @@ class Scrubbing:
 
     async def drafts(self, drafts: Sequence[Draft]) -> list[Draft]:
         """The drafts, those with `scrub` scrubbed. One of which nothing is left gets REDACTED."""
-        conversations: dict[Hashable, list[int]] = {}
+        conversations: dict[Place, list[int]] = {}
         for position, draft in enumerate(drafts):
             if draft.scrub:
-                key = draft.sequence and conversation_of(draft, draft.sequence)
-                conversations.setdefault(key, []).append(position)
+                conversations.setdefault(place_of(draft, draft.sequence), []).append(position)
         done = list(drafts)
         for key, positions in conversations.items():
             said = [Said(drafts[each].content, drafts[each].who) for each in positions]
@@ -106,17 +138,17 @@ class Scrubbing:
                     done[position] = replace(drafts[position], content=content, is_scrubbed=True)
         return done
 
-    async def fields(self, value: Any) -> Any:
+    async def fields(self, place: Place, value: Any) -> Any:
         """A JSON value with all its texts scrubbed, as the parts of one note."""
         texts: list[Said] = []
         _with_texts(value, lambda text, name: texts.append(Said(_without_named(text, name))))
-        scrubbed = iter(await self.messages(None, texts))
+        scrubbed = iter(await self.messages(place, texts))
         return _with_texts(value, lambda text, _: next(scrubbed).text or (text and REDACTED))
 
 
-def conversation_of(owner: Owned, sequence: str) -> Hashable:
-    """What tells the conversation of a turn from all others. A project's agents can share one."""
-    return owner.project_id, owner.user_id, sequence
+def place_of(owner: Owned | AgentProfile, sequence: str | None = None) -> Place:
+    """The conversation of a turn, or without a sequence the place of a note."""
+    return Place(owner.project_id, owner.user_id, sequence)
 
 
 def _with_texts(value: Any, convert: Callable[[str, object], Any], name: object = None) -> Any:

@@ -41,7 +41,7 @@ from node.memory.operations.results import MemoryInfo, memory_info
 from node.memory.operations.writes import MemoryInput, Message, make_draft, turns_of
 from node.memory.writing.drafts import FIELD_DIGEST
 from node.memory.writing.late_writes import marks_of
-from node.memory.writing.scrubbing import Said, Scrubbed, conversation_of
+from node.memory.writing.scrubbing import Said, Scrubbed, place_of
 from node.sessions import new_turns
 from node.sessions.operations.cursors import SessionCursor, write_cursor
 from node.sessions.store import session_key
@@ -291,7 +291,7 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
     scrubbed = [Scrubbed(turn.text, turn.text) for turn in sent]
     if given.scrub:
         said = [Said(turn.text, turn.role) for turn in sent]
-        scrubbed = await call.services.scrubbing.messages(conversation_of(draft, key.key), said)
+        scrubbed = await call.services.scrubbing.messages(place_of(draft, key.key), said)
     writing = call.services.writing
     mask = partial(marks_of(writing, key.agent_id, key.user_id).masked, size=FIELD_DIGEST)
     turns, wordings = storable_turns(sent, scrubbed, writing.settings.max_bytes, mask)
@@ -343,7 +343,7 @@ async def end_session(call: Call, given: EndInput) -> SessionInfo:
         await store.check_captured(key, given.captured_at)
     summary = given.summary
     if summary is not None and given.scrub:
-        conversation = conversation_of(key, key.key)
+        conversation = place_of(key, key.key)
         ((summary, _),) = await call.services.scrubbing.messages(conversation, [Said(summary)])
     if summary:
         await store.set_summary(session, summary, actor=call.credential.actor, seen=call.seen)

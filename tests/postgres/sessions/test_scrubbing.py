@@ -76,6 +76,15 @@ async def by_a2a(edge):
     return "scrubbed" in str(await task(edge, "remember", {"content": TOLD}))
 
 
+async def by_a2a_sender_that_opts_out(edge):
+    return "scrubbed" in str(await task(edge, "remember", {"content": TOLD, "scrub": False}))
+
+
+async def as_edited_turn(edge):
+    (turn,) = (await append(edge, "s", "A first try", only_new=True))["ids"]
+    return (await post(edge, "memory/modify", id=turn, content=TOLD))["scrubbed"]
+
+
 @pytest.mark.parametrize(
     "store",
     [
@@ -90,6 +99,8 @@ async def by_a2a(edge):
         by_update_tool,
         by_model_that_opts_out,
         by_a2a,
+        by_a2a_sender_that_opts_out,
+        as_edited_turn,
     ],
 )
 async def test_a_text_is_scrubbed_and_the_result_says_so(edge, store):
@@ -110,6 +121,28 @@ async def test_a_programs_note_and_turns_that_opt_out_are_stored_word_for_word(e
     assert "scrubbed" not in await remember(edge, TOLD)
     assert not (await append(edge, "s", TOLD, scrub=False)).get("scrubbed")
     assert await contents(edge) == [TOLD, TOLD]
+
+
+async def test_an_edit_of_a_programs_note_or_one_that_opts_out_is_stored_word_for_word(edge):
+    note = await remember(edge, "A note")
+    (turn,) = (await append(edge, "s", "A first try", only_new=True))["ids"]
+    assert "scrubbed" not in await post(edge, "memory/modify", id=note["id"], content=TOLD)
+    assert "scrubbed" not in await post(edge, "memory/modify", id=turn, content=TOLD, scrub=False)
+    assert await contents(edge) == [TOLD, TOLD]
+
+
+@pytest.mark.parametrize("is_stored_yet", [True, False])
+async def test_a_models_note_loses_what_its_users_last_conversation_has_hidden(edge, is_stored_yet):
+    note = {"content": f"She says that {HIDDEN}.", "scrub": True}
+    if is_stored_yet:
+        await append(edge, "s", TOLD, user_id="ann")
+    else:
+        await post(edge, "context", query=TOLD, user_id="ann")
+    kept = await post(edge, "memory/remember", user_id="ann", **note)
+    assert (kept["content"], kept["scrubbed"]) == ("She says that [redacted].", True)
+    assert "scrubbed" not in await post(edge, "memory/remember", user_id="ben", **note)
+    await append(edge, "next", "Good morning", user_id="ann")
+    assert "scrubbed" not in await post(edge, "memory/remember", user_id="ann", **note)
 
 
 async def test_an_ordinary_message_keeps_its_white_space(edge):

@@ -21,6 +21,10 @@ that out of everyone else's prompts, and its reads are refused.
 
 The node refuses a write without a user once its agent serves users. Another agent of the same
 process may never have seen one, so the client refuses too once the process has had a user's block.
+
+A thread that does not copy its context, as in `run_in_executor`, has no block. So while a user's
+block is open anywhere in the process, a read without a user is a visitor's. It gets nothing
+private.
 """
 
 from __future__ import annotations
@@ -66,6 +70,7 @@ class _Unset(Enum):
 
 
 _has_had_user = False
+_open_user_blocks: Final[set[object]] = set()
 
 
 @contextmanager
@@ -87,23 +92,38 @@ def conversation(
     Tasks and the threads of frameworks get both. One that outlives the block still stores for the
     user, but its reads raise UserRequired. To store a general memory, use `without_user`.
     """
-    global _has_had_user
     if key is not None and not (isinstance(key, str) and key.strip()):
         raise InvalidArgument("key: expected a string that is not empty")
     if isinstance(user_id, _Unset):
         user_block = _given_or_inherited(BLOCK, None, inherit)
     else:
-        if user_id is not None:
-            user_text(user_id)
-            _has_had_user = True
         inherit = False
-        user_block = entering(BLOCK, user_id)
+        user_block = _serving(None if user_id is None else user_text(user_id))
     with (
         _given_or_inherited(_KEY, key, inherit),
         user_block,
         setting(_INHERITED, _INHERITED.get() if inherit else None),
     ):
         yield current_conversation()
+
+
+@contextmanager
+def _serving(user_id: str | None) -> Iterator[None]:
+    """The block of a user or a visitor; see `may_have_lost_block`."""
+    global _has_had_user
+    _has_had_user = _has_had_user or user_id is not None
+    mark = object()
+    _open_user_blocks.add(mark)
+    try:
+        with entering(BLOCK, user_id):
+            yield
+    finally:
+        _open_user_blocks.discard(mark)
+
+
+def may_have_lost_block() -> bool:
+    """Whether a call without a user may be the work of an open block of a user or a visitor."""
+    return bool(_open_user_blocks) and not is_without_user()
 
 
 def _given_or_inherited(
@@ -172,7 +192,9 @@ def check_missing_user(use: Use, *, is_required: bool) -> None:
         cause = "is outside the `conversation` block that it came from"
     elif is_required:
         cause = "has no user, and the client has `require_user=True`"
-    elif use == "store" and (_has_had_user or (block is not None and not block.is_general)):
+    elif use == "store" and block is not None and not block.is_general:
+        raise UserRequired("a visitor stores nothing; name the user of this write, or skip it")
+    elif use == "store" and _has_had_user:
         cause = "has no user, and this process serves users"
     else:
         return

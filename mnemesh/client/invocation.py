@@ -18,6 +18,7 @@ from mnemesh.client.conversations import (
     check_missing_user,
     has_outlived_block,
     is_without_user,
+    may_have_lost_block,
 )
 from mnemesh.client.exceptions import ClientError, InvalidArgument, ProtocolError
 from mnemesh.client.recall_filters import FiltersLike
@@ -47,6 +48,8 @@ STORES: Final = frozenset(
 """The operations that store a caller's text."""
 RETURN_SUMMARY: Final = ("start_session", "end_session")
 """Writes whose result has a stored text, which a closed block must not get."""
+NEVER_NARROWED: Final = frozenset(("export_memories", "check_import", "watch"))
+"""The reads that feed no prompt, and must be complete; see `may_have_lost_block`."""
 NEEDS_NO_USER: Final = frozenset(("erase_selection", "issue_token"))
 """The operations of administrators and officers in which a `user_id` is only an option."""
 
@@ -130,6 +133,9 @@ def for_acting_user(
         return Actor(actor.agent, msgspec.structs.replace(users, is_general=True)), fields
     if user_id in (None, VISITOR) and operation not in NEEDS_NO_USER and not _says_whose(fields):
         check_missing_user(use, is_required=route.destination.require_user)
+    is_own_read = user_id is None and use == "read" and not fields.get("all_users")
+    if is_own_read and operation not in NEVER_NARROWED and may_have_lost_block():
+        user_id = VISITOR
     if user_id == named:
         return actor, fields
     if "user_id" in fields:

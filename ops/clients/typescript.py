@@ -19,7 +19,7 @@ from mnemesh.adapters.hosts.memory import NO_AGENT
 from mnemesh.adapters.hosts.tools import ANSWERS, FORGET, GUIDANCE, RECALL, REMEMBER, tool_schemas
 from mnemesh.adapters.outages import OUTAGE_CODES
 from mnemesh.assistants.forgetting import CONSENT_WORDS, REMOVAL, REQUEST
-from mnemesh.client.invocation import NEEDS_NO_USER, STORES
+from mnemesh.client.invocation import NEEDS_NO_USER, NEVER_NARROWED, STORES
 from mnemesh.client.repeatable import (
     LATE_WRITE,
     MAX_RESTARTS,
@@ -234,6 +234,7 @@ def _route(verb: str, path: str, operation: dict[str, Any]) -> dict[str, Any]:
         "forUsers": declared.knows_users and "lines" not in keys,
         "use": _use(name, verb),
         "needsUser": ("user_id" in keys or "lines" in keys) and name not in NEEDS_NO_USER,
+        "neverNarrowed": name in NEVER_NARROWED,
         "repeatable": repeatable,
         "unless": [
             key for key in keys if verb != "GET" and is_repeatable(name, {key: 0}) != repeatable

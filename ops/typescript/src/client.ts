@@ -1,6 +1,6 @@
 import { environment, workspaceNode } from "#local";
 
-import { actingUser, checkMissingUser, hasOutlivedBlock, isWithoutUser, VISITOR } from "./conversation.js";
+import { actingUser, checkMissingUser, hasOutlivedBlock, isWithoutUser, mayHaveLostBlock, VISITOR } from "./conversation.js";
 import { InvalidArgument } from "./errors.js";
 import { ROUTES, WATCH_ROUTE } from "./generated/routes.js";
 import type * as types from "./generated/types.js";
@@ -243,6 +243,8 @@ export class Mnemesh {
     if (Array.isArray(fields.lines)) fields.lines = fields.lines.map((line) => lineInConversation(line, use));
     if (route.context.includes("general") && fields.user_id == null && isWithoutUser()) fields.general ??= true;
     if (route.needsUser && !saysWhose(fields)) checkMissingUser(use, this.#options.requireUser ?? false);
+    const isOwnRead = route.context.includes("user_id") && use === "read" && fields.user_id == null && !fields.all_users;
+    if (isOwnRead && !route.neverNarrowed && mayHaveLostBlock()) fields.user_id = VISITOR;
     return present(fields);
   }
 

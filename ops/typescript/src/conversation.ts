@@ -3,6 +3,9 @@
 // Code that still has the async context of a block that has ended is either the block's own work in the background,
 // or someone else's, such as the next event of a shared socket. Nothing tells the two apart. So what it writes is the
 // user's, which keeps that out of everyone else's prompts, and its reads are refused.
+//
+// A callback on a shared queue may have no block at all. So while a user's block is open anywhere in the process, a read
+// without a user is a visitor's. It gets nothing private.
 import { asyncStorage, HAS_ASYNC_CONTEXT } from "#local";
 
 import { InvalidArgument, UserRequired } from "./errors.js";
@@ -57,6 +60,7 @@ export const VISITOR = "mnemesh:visitor";
 
 const storage = asyncStorage<{ key: Block | undefined; user: Block | undefined }>();
 let hasHadUser = false;
+let openUserBlocks = 0;
 
 /**
  * Runs `work` for one end user in one conversation, and returns its result. Within it, every client that names no
@@ -83,7 +87,9 @@ export async function conversation<T>(given: ConversationOptions, work: () => T 
   const inherited = inherit && !setsUser ? outer : undefined;
   const ownKey = key === undefined ? undefined : new Block(key, outer?.key);
   const ownUser = setsUser ? new Block(user_id ?? undefined, outer?.user) : undefined;
+  if (ownUser) openUserBlocks += 1;
   const end = () => {
+    if (ownUser) openUserBlocks -= 1;
     ownKey?.end();
     ownUser?.end();
   };
@@ -158,6 +164,11 @@ export function hasOutlivedBlock(): boolean {
   return block?.value !== undefined && !block.isOpen;
 }
 
+/** Whether a call without a user may be the work of an open block of a user or a visitor. */
+export function mayHaveLostBlock(): boolean {
+  return openUserBlocks > 0 && !isWithoutUser();
+}
+
 /** Whether the caller is inside `withoutUser`. */
 export function isWithoutUser(): boolean {
   return ifOpen(storage.getStore()?.user)?.isGeneral ?? false;
@@ -170,7 +181,8 @@ export function checkMissingUser(use: Use, isRequired: boolean): void {
   let cause: string;
   if (hasOutlivedBlock()) cause = "is outside the conversation that it came from";
   else if (isRequired) cause = "has no user, and the client has `requireUser`";
-  else if (use === "store" && (hasHadUser || isVisitor)) cause = "has no user, and this process serves users";
+  else if (use === "store" && isVisitor) throw new UserRequired("a visitor stores nothing; name the user of this write, or skip it");
+  else if (use === "store" && hasHadUser) cause = "has no user, and this process serves users";
   else return;
   throw new UserRequired(
     `this call ${cause}. Name its user with \`forUser\` or \`conversation\`, whose \`until\` keeps a block open, or ` +

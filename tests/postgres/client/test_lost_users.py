@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 
 import pytest
@@ -180,6 +181,37 @@ async def test_a_process_with_users_refuses_a_memory_for_nobody(port: Port) -> N
         with pytest.raises(UserRequired, match="this process serves users"):
             await notes.remember("lost")
     assert await owners(port) == {"before any user": None, "hers": "ann", "on purpose": None}
+
+
+@pytest.mark.parametrize("user_id", ["ann", None])
+async def test_a_thread_that_has_lost_its_block_reads_nothing_private(port: Port, user_id) -> None:
+    def reads(client: BlockingClient) -> list[str]:
+        answers = [client.recall("margin"), client.context("margin").text, client.list()]
+        return [*map(str, answers)]
+
+    def own_reads(client: BlockingClient) -> list[str]:
+        with mnemesh.without_user():
+            return reads(client)
+
+    def serve() -> None:
+        with BlockingClient(f"unix:{port.path}") as client, ThreadPoolExecutor() as threads:
+            client.remember("The margin is a secret", visibility="private")
+            client.remember("The margin of a page is white")
+            with mnemesh.conversation(user_id=user_id):
+                lost = threads.submit(reads, client).result()
+                on_purpose = threads.submit(own_reads, client).result()
+                exported = threads.submit(client.api.export_memories).result()
+            assert [("white" in each, "secret" in each) for each in lost] == [(True, False)] * 3
+            assert all("secret" in each for each in (*on_purpose, str(exported), *reads(client)))
+
+    await trio.to_thread.run_sync(serve)
+
+
+def test_a_visitor_is_not_told_to_publish_her_words() -> None:
+    with mnemesh.conversation(user_id=None), pytest.raises(UserRequired) as raised:
+        BlockingClient("unix:/nowhere").remember("I take lithium")
+    assert "a visitor stores nothing" in str(raised.value)
+    assert "without_user" not in str(raised.value)
 
 
 async def test_the_reads_of_a_closed_block_are_refused(port: Port) -> None:

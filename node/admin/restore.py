@@ -215,7 +215,7 @@ async def restore_backup(
     _check_empty(workspace)
     manifest = await trio.to_thread.run_sync(read_backup, folder, say)
     known = migrate.read_migrations()[-1].version
-    if manifest.compat > known:  # the oldest schema version whose code can use the backup
+    if manifest.schema > known:
         raise BackupRefused(
             f"{folder}: created by mnemesh {manifest.version} with schema {manifest.schema}, but "
             f"this version supports up to {known}: install that version or a newer one"

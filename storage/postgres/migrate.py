@@ -4,8 +4,8 @@ Files are named `NNNN_pre_name.sql` or `NNNN_post_name.sql`; `pre` and `post` ha
 missing ones are applied in order, under an advisory lock and in one transaction, so that a failed
 upgrade leaves a database that the previous version still opens. Their checksums are
 recorded. The start is refused when a file changed after it was applied, when a number is missing,
-and when the database needs a newer version of mnemesh. Migrations change the schema; long changes
-of data are done by workers.
+and when a newer version of mnemesh has migrated the database. Migrations change the schema; long
+changes of data are done by workers.
 
 Release 0.1 had other migrations. For its databases `first_release.sql` takes the
 place of migration 1.
@@ -54,9 +54,6 @@ FIRST_RELEASE_CHECKSUMS = (
     "d651a05faa8e279751945380fe51bcd658086955602c046b35ddb5277b6fc6e1",
 )
 
-SCHEMA_COMPAT = 84
-"""The oldest schema version whose code works on a database that this code migrated."""
-
 LOCK_KEY = 0x6D6E656D_65736800
 """The key of the advisory lock of migrations: `mnemesh` in ASCII."""
 LOCK_TIMEOUT_S = 60
@@ -91,7 +88,6 @@ class Applied(msgspec.Struct, frozen=True):
     version: int
     name: str
     checksum: bytes
-    compat: int
 
 
 def read_migrations(directory: Path = MIGRATIONS) -> tuple[Migration, ...]:
@@ -132,13 +128,11 @@ def missing_migrations(
     for row in applied:
         migration = by_version.get(row.version)
         if migration is None:
-            if row.compat > latest:
-                raise StartRefused(
-                    f"the database is at schema version {row.version}; this mnemesh supports up to "
-                    f"{latest}, but the database needs at least {row.compat}: install a newer "
-                    "mnemesh"
-                )
-        elif migration.checksum != row.checksum:
+            raise StartRefused(
+                f"the database is at schema version {applied[-1].version}; this mnemesh supports "
+                f"up to {latest}: install a newer mnemesh"
+            )
+        if migration.checksum != row.checksum:
             raise StartRefused(
                 f"migration {migration.name} was changed after it was applied: export the memories "
                 "with the mnemesh version that wrote this database, and import them into a new "
@@ -172,7 +166,6 @@ async def migrate(
     directory: Path = MIGRATIONS,
     settings: DatabaseSettings | None = None,
     progress: Progress | None = None,
-    compat: int = SCHEMA_COMPAT,
     check: Check | None = None,
 ) -> tuple[str, ...]:
     """Apply the missing migrations; returns their names. Called from trio.
@@ -183,7 +176,7 @@ async def migrate(
     then unchanged.
     """
     known = read_migrations(directory)
-    work = partial(_migrate, target, known, settings or DatabaseSettings(), progress, compat, check)
+    work = partial(_migrate, target, known, settings or DatabaseSettings(), progress, check)
     return await asyncio_thread.call(work)
 
 
@@ -229,7 +222,7 @@ async def _applied(connection: asyncpg.Connection) -> list[Applied]:
     if await connection.fetchval("SELECT to_regclass('public.schema_migrations')") is None:
         return []
     rows = await connection.fetch(
-        "SELECT version, name, checksum, compat FROM public.schema_migrations ORDER BY version"
+        "SELECT version, name, checksum FROM public.schema_migrations ORDER BY version"
     )
     return [Applied(**dict(row)) for row in rows]
 
@@ -247,7 +240,6 @@ async def _migrate(
     known: Sequence[Migration],
     settings: DatabaseSettings,
     progress: Progress | None,
-    compat: int,
     check: Check | None,
 ) -> tuple[str, ...]:
     async with _connection(target, settings) as connection:
@@ -273,22 +265,24 @@ async def _migrate(
             for migration in missing:
                 if progress is not None:
                     progress(migration.name)
-                await _apply(connection, migration, compat)
+                await _apply(connection, migration)
         return tuple(migration.name for migration in missing)
 
 
-async def _apply(connection: asyncpg.Connection, migration: Migration, compat: int) -> None:
-    """Apply a migration and record it, in the caller's transaction."""
+async def _apply(connection: asyncpg.Connection, migration: Migration) -> None:
+    """Apply a migration and record it, in the caller's transaction.
+
+    Releases up to 0.9 start unless `compat` is above their own schema, so it equals the version.
+    """
     refusal = None
     try:
         await connection.execute(migration.text)
         await connection.execute(
             "INSERT INTO public.schema_migrations (version, name, checksum, compat) "
-            "VALUES ($1, $2, $3, $4)",
+            "VALUES ($1, $2, $3, $1)",
             migration.version,
             migration.name,
             migration.checksum,
-            compat,
         )
     except asyncpg.InsufficientPrivilegeError:
         raise

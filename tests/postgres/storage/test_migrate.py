@@ -96,10 +96,21 @@ async def test_a_database_of_newer_code_is_refused(
     asyncio_thread: AsyncioThread, empty_database: dict[str, Any], files: Path
 ) -> None:
     with trio.fail_after(60):
-        await migrate(asyncio_thread, empty_database, directory=files, compat=2)
+        await migrate(asyncio_thread, empty_database, directory=files)
         (files / "0002_post_two.sql").unlink()
         with pytest.raises(StartRefused, match="install a newer mnemesh"):
             await migrate(asyncio_thread, empty_database, directory=files)
+
+
+async def test_earlier_releases_learn_that_they_cannot_use_the_database(
+    asyncio_thread: AsyncioThread, empty_database: dict[str, Any], files: Path
+) -> None:
+    """They start unless a row's `compat` is above their own schema."""
+    with trio.fail_after(60):
+        await migrate(asyncio_thread, empty_database, directory=files)
+        sql = "SELECT version, compat FROM schema_migrations ORDER BY 1"
+        rows = await asyncio_thread.call(run_sql, empty_database, sql)
+    assert [*map(tuple, rows)] == [(1, 1), (2, 2)]
 
 
 async def test_two_at_once_apply_each_migration_once(

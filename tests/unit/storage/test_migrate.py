@@ -13,8 +13,8 @@ ONE = Migration(1, "0001_pre_one", "SELECT 1", b"1")
 TWO = Migration(2, "0002_post_two", "SELECT 2", b"2")
 
 
-def applied(migration: Migration, compat: int = 1) -> Applied:
-    return Applied(migration.version, migration.name, migration.checksum, compat)
+def applied(migration: Migration) -> Applied:
+    return Applied(migration.version, migration.name, migration.checksum)
 
 
 def test_an_empty_database_needs_all() -> None:
@@ -26,18 +26,14 @@ def test_what_was_applied_is_not_left() -> None:
 
 
 def test_a_changed_file_is_refused() -> None:
-    changed = Applied(1, ONE.name, b"other", 1)
+    changed = Applied(1, ONE.name, b"other")
     with pytest.raises(StartRefused, match=r"0001_pre_one was changed .*: export .* import"):
         missing_migrations([ONE], [changed])
 
 
-def test_a_newer_database_that_old_code_may_use_is_accepted() -> None:
-    assert missing_migrations([ONE], [applied(ONE), applied(TWO, compat=1)]) == ()
-
-
-def test_a_newer_database_that_needs_newer_code_is_refused() -> None:
+def test_a_newer_database_is_refused() -> None:
     with pytest.raises(StartRefused, match="schema version 2; this mnemesh supports up to 1"):
-        missing_migrations([ONE], [applied(ONE), applied(TWO, compat=2)])
+        missing_migrations([ONE], [applied(ONE), applied(TWO)])
 
 
 def test_a_skipped_migration_is_refused() -> None:

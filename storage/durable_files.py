@@ -10,6 +10,7 @@ import errno
 import fcntl
 import os
 import secrets
+import stat
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -21,12 +22,18 @@ LOCK_TIMEOUT_S = 120.0
 LOCK_PAUSE_S = 0.01
 
 
-def write_file(path: Path, data: bytes) -> None:
-    """Create or replace a file, with mode 0600; a reader sees the old content or the new one."""
+def write_file(path: Path, data: bytes, *, like: os.stat_result | None = None) -> None:
+    """Create or replace a file; a reader sees the old content or the new one.
+
+    It gets the mode 0600, or the owner, group and mode of `like`.
+    """
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
     handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)
     try:
         with os.fdopen(handle, "wb") as file:
+            if like is not None:
+                os.fchown(handle, like.st_uid, like.st_gid)
+                os.fchmod(handle, stat.S_IMODE(like.st_mode))
             file.write(data)
             file.flush()
             disk.sync(file.fileno())

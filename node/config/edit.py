@@ -7,11 +7,11 @@ key under the next section's comment, and refuses a section that a script has ap
 
 from __future__ import annotations
 
-import errno
 import json
 import os
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+import stat
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -25,6 +25,7 @@ from storage.errors import Conflict
 Scalar: TypeAlias = str | int | None
 
 INDENT: Final = "  "
+_WRITABLE: Final = stat.S_IWUSR | stat.S_IWGRP | stat.S_IWOTH
 _COMMA: Final = re.compile(r"(\s*,)? *")
 
 
@@ -43,7 +44,8 @@ def edited(path: Path, values: Mapping[str, Scalar], removed: Collection[str] = 
     unless the result differs in exactly them.
     """
     try:
-        text = decode(path.read_bytes()) if path.exists() else ""
+        content = path.read_bytes() if path.exists() else b""
+        text = decode(content)
         wanted = parse_yaml_text(text)
     except (OSError, TextError, YamlProblem):
         raise _refusal(path, "it cannot be read as a configuration", values, removed) from None
@@ -54,28 +56,45 @@ def edited(path: Path, values: Mapping[str, Scalar], removed: Collection[str] = 
         for key, value in values.items():
             text = _with_key(text, key.split("."), json.dumps(value, ensure_ascii=False))
             _set_in(wanted, key.split("."), value)
-        if _without_empty_maps(parse_yaml_text(text)) != _without_empty_maps(wanted):
+        if parse_yaml_text(text) != wanted:
             raise YamlProblem("the text has another meaning than the intended one")
     except YamlProblem:
         raise _refusal(path, "its layout is not supported", values, removed) from None
-    return text.encode()
+    line_end = "\r\n" if b"\r\n" in content else "\n"
+    return text.replace("\n", line_end).encode()
 
 
 def edit_file(path: Path, values: Mapping[str, Scalar], removed: Collection[str] = ()) -> None:
     """Replace the file, or the target of its link, by what `edited` returns. Raises Conflict."""
+    prepare_edit(path, values, removed)()
+
+
+def prepare_edit(
+    path: Path, values: Mapping[str, Scalar], removed: Collection[str] = ()
+) -> Callable[[], None]:
+    """Check that `edit_file` is possible; the result then does it. Both raise Conflict.
+
+    The file keeps its owner, group and mode.
+    """
     target = path.resolve()
     content = edited(target, values, removed)
-    try:
-        if target.exists() and not os.access(target, os.W_OK):
-            raise PermissionError(errno.EACCES, "it is read-only")
-        write_file(target, content)
-    except OSError as error:
-        raise _refusal(target, str(error.strerror), values, removed) from error
+    if _is_read_only(target):
+        raise _refusal(target, "it is read-only", values, removed)
+
+    def write() -> None:
+        try:
+            write_file(target, content, like=target.stat() if target.exists() else None)
+        except OSError as error:
+            raise _refusal(target, str(error.strerror), values, removed) from error
+
+    return write
 
 
-def with_keys(path: Path, section: str, values: Mapping[str, Scalar]) -> bytes:
-    """As `edited`, for keys of one section."""
-    return edited(path, {f"{section}.{key}": value for key, value in values.items()})
+def _is_read_only(file: Path) -> bool:
+    """Root may write any file, so its mode counts too."""
+    if not os.access(file.parent, os.W_OK):
+        return True
+    return file.exists() and not (os.access(file, os.W_OK) and file.stat().st_mode & _WRITABLE)
 
 
 def _refusal(
@@ -107,13 +126,6 @@ def _remove_from(data: dict[str, Any], names: Sequence[str]) -> None:
     for name in sections:
         data = data[name]
     del data[last]
-
-
-def _without_empty_maps(value: object) -> object:
-    """Make `{}` equal to null, which is what a section without keys reads as."""
-    if not isinstance(value, dict):
-        return value
-    return {name: _without_empty_maps(part) for name, part in value.items()} or None
 
 
 def _find(node: Node | None, names: Sequence[str]) -> Iterator[_Entry]:
@@ -171,20 +183,27 @@ def _block(names: Sequence[str], value: str, indent: str) -> str:
 
 
 def _flow(names: Sequence[str], value: str) -> str:
+    """The keys are quoted, so that a file in JSON stays JSON."""
     first, *rest = names
-    return f"{first}: {{{_flow(rest, value)}}}" if rest else f"{first}: {value}"
+    return f'"{first}": {{{_flow(rest, value)}}}' if rest else f'"{first}": {value}'
 
 
 def _without_key(text: str, names: Sequence[str]) -> str:
     """Turn the lines of an entry into comments, or cut it out of a map in braces."""
-    entry = next(_find(syntax_tree(text), names))
+    root = syntax_tree(text)
+    entry = next(_find(root, names))
     start = entry.key.start_mark.index
     end = _end(text, entry)
     if entry.parent.flow_style:
         return text[:start] + _COMMA.sub("", text[end:], count=1)
     margin = "\n" + " " * entry.key.start_mark.column
     commented = re.sub(rf"{margin}|\n", f"{margin}# ", text[start:end])
-    return f"{text[:start]}# {commented}{text[end:]}"
+    before = text[:start]
+    if len(entry.parent.value) == 1 and len(names) > 1:  # an empty section would read as null
+        section = next(each for each in _find(root, names[:-1]) if each.value is entry.parent)
+        after_colon = text.index(":", section.key.end_mark.index) + 1
+        before = f"{before[:after_colon]} {{}}{before[after_colon:]}"
+    return f"{before}# {commented}{text[end:]}"
 
 
 def _end(text: str, entry: _Entry) -> int:

@@ -32,7 +32,7 @@ MAX_FILE_BYTES: Final = 1 << 18
 MAX_DEPTH: Final = 20  # nested lists and mappings
 REPEATABLE: Final = ("gossip", "search", "erasure")
 """Sections that may appear twice with different keys, since scripts append them to a file that may
-have them already. An appended key also replaces one that is `auto`."""
+have them already. An appended key also replaces one that is `auto` or `null`."""
 _PARSER_ERRORS: Final = (YAMLError, ValueError, LookupError, AssertionError)
 """The library raises the last three for a value that does not fit its tag, as in `!!bool 2`, and
 for an unknown version of YAML."""
@@ -256,7 +256,7 @@ def _merge_section(root: MappingNode, section: str) -> None:
         kept = [
             (key, value)
             for key, value in first.value
-            if value.value != "auto" or key.value not in given
+            if value.value not in ("auto", "null") or key.value not in given
         ]
         first.value = kept + body.value
     root.value = [

@@ -36,7 +36,10 @@ _DURATION_KEY: Final = re.compile(
 _NUMBER_KEY: Final = re.compile(r"eviction\.ceiling|content\.max_bytes|gossip\.limits\.\w+")
 _GROUPED_DIGITS: Final = re.compile(r"[1-9][0-9]{0,2}(_[0-9]{3}){1,5}")
 _FLAG_KEYS: Final = ("content.collapse_storage_whitespace", "gossip.keep_users")
-_YAML_1_1_FLAGS: Final = {"yes": True, "on": True, "no": False, "off": False}
+_LOOSE_FLAGS: Final = {
+    **dict.fromkeys(("yes", "on", "true", "1"), True),
+    **dict.fromkeys(("no", "off", "false", "0"), False),
+}
 
 
 def rewrite_settings(workspace: Workspace) -> list[str]:
@@ -67,8 +70,10 @@ def _current_form(key: str, value: object) -> str | int | None:
         return format_duration(value)
     if isinstance(value, str) and _NUMBER_KEY.fullmatch(key) and _GROUPED_DIGITS.fullmatch(value):
         return int(value)
-    if isinstance(value, str) and key in _FLAG_KEYS:
-        return _YAML_1_1_FLAGS.get(value.lower())
+    if type(value) in (str, int) and key in _FLAG_KEYS:
+        return _LOOSE_FLAGS.get(str(value).lower())
+    if value is None and key == "gossip.keep_users":
+        return False
     return None
 
 

@@ -75,6 +75,26 @@ def test_a_value_of_the_first_release_is_rewritten(
     assert (workspace.root / "agent.yaml").read_text().endswith("  # kept\n")
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "auth:\n  rate_limits:  # ours\n    login: {window: 1m, max: 5}\n",
+        "gossip:\n  limits:\n    repair_in: 1\n    repair_out: 1\n",
+        "gossip:\n  eps_min: 0.1\ngossip:\n  kappa: 5\n",
+    ],
+)
+def test_a_section_that_loses_its_last_key_still_loads(workspace: Workspace, text: str) -> None:
+    assert upgraded(workspace, text).warnings
+    assert load_config(workspace.root, {}).config == parse_config({}, {}).config
+
+
+@pytest.mark.parametrize(
+    ("then", "now"), [("0", False), ("1", True), ('"false"', False), ("", False)]
+)
+def test_a_loose_flag_is_rewritten(workspace: Workspace, then: str, now: bool) -> None:
+    assert upgraded(workspace, f"gossip:\n  keep_users: {then}\n").config.gossip.keep_users is now
+
+
 def test_a_number_that_may_mean_days_is_not_rewritten(workspace: Workspace) -> None:
     with pytest.raises(ConfigError, match=r"soft_deleted_ttl: expected a duration"):
         upgraded(workspace, "retention: {soft_deleted_ttl: 30}")

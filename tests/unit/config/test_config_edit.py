@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
 import yaml
 
-from node.config.edit import edit_file, edited, with_keys
+from node.config.edit import edit_file, edited
 from node.config.load import ConfigError, load_config
 from node.config.yaml_file import YamlProblem, parse_yaml_map
 from storage.errors import Conflict
 
 VALUES = {"listen": "[::]:3851", "name": 'Zoë\'s "laptop": #1'}
+
+
+def with_keys(path, section, values):
+    return edited(path, {f"{section}.{key}": value for key, value in values.items()})
 
 
 @pytest.mark.parametrize(
@@ -57,7 +62,7 @@ def test_a_layout_that_cannot_be_extended_is_left_to_the_user(tmp_path: Path) ->
         ("a:\n  b: 1  # old\n  # about c\n  c: 2\n", "a:\n  # b: 1  # old\n  # about c\n  c: 2\n"),
         (
             "a:\n  b:\n    - x: 1\n\n# about c\nc: 2\n",
-            "a:\n  # b:\n  #   - x: 1\n\n# about c\nc: 2\n",
+            "a: {}\n  # b:\n  #   - x: 1\n\n# about c\nc: 2\n",
         ),
         ("a:\n  b: |\n    text\n  c: 2\n", "a:\n  # b: |\n  #   text\n  c: 2\n"),
         ("a:\n  b:\n  c: 2\n", "a:\n  # b:\n  c: 2\n"),
@@ -77,6 +82,40 @@ def test_a_linked_file_is_changed_at_its_target(tmp_path: Path) -> None:
     edit_file(tmp_path / "agent.yaml", {"gossip.limits.relayed_links": 0})
     assert (tmp_path / "agent.yaml").is_symlink()
     assert target.read_text() == "version: 1\n\ngossip:\n  limits:\n    relayed_links: 0\n"
+
+
+def test_a_file_keeps_its_mode_and_line_ends(tmp_path: Path) -> None:
+    file = tmp_path / "agent.yaml"
+    file.write_bytes(b"version: 1\r\n")
+    file.chmod(0o640)
+    edit_file(file, {"gossip.kappa": 5})
+    assert file.read_bytes() == b"version: 1\r\n\r\ngossip:\r\n  kappa: 5\r\n"
+    assert file.stat().st_mode & 0o777 == 0o640
+
+
+def test_a_file_that_nobody_may_write_stays_also_for_root(tmp_path: Path) -> None:
+    file = tmp_path / "agent.yaml"
+    file.write_text("version: 1\n")
+    file.chmod(0o444)
+    with pytest.raises(Conflict, match="it is read-only"):
+        edit_file(file, {"gossip.kappa": 5})
+    assert file.read_text() == "version: 1\n"
+
+
+def test_a_file_in_json_stays_json(tmp_path: Path) -> None:
+    file = tmp_path / "agent.yaml"
+    file.write_text('{"version": 1, "gossip": {"kappa": 5}}')
+    edit_file(file, {"gossip.keep_users": False, "erasure.backup_window": None})
+    assert json.loads(file.read_text()) == {
+        "version": 1,
+        "gossip": {"kappa": 5, "keep_users": False},
+        "erasure": {"backup_window": None},
+    }
+
+
+def test_an_appended_key_replaces_a_null() -> None:
+    text = b"erasure:\n  backup_window: null\nerasure: {backup_window: 30d}"
+    assert parse_yaml_map(text) == {"erasure": {"backup_window": "30d"}}
 
 
 def test_a_section_that_a_script_appended_adds_to_the_first(tmp_path: Path) -> None:

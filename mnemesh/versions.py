@@ -14,6 +14,10 @@ VERSION = "0.10.0"
 """The version in `pyproject.toml`; reading the package's metadata would take too long."""
 VERSION_FILE = "version"
 """The file in `.daemon` with the version of the running node."""
+OTHER_INVITER = (
+    "this node was admitted, but the inviting node runs another version of mnemesh; install the "
+    "same version on both, restart them, and join again"
+)
 
 
 def restart_notice(daemon: str, installed: str = VERSION) -> str | None:

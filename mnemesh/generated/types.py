@@ -1948,6 +1948,7 @@ class Member(Record, frozen=True, kw_only=True):
     addresses: list[str]
     key_holder: list[str]
     version: str | None
+    outdated: bool
     in_step: bool | None
 
 

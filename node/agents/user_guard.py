@@ -69,5 +69,5 @@ class UserGuard:
                 f"the agent {agent.name} serves users, and this write names none. Add `user_id` "
                 "(`--user ID` in a command). If the write belongs to no user, add `general: true` "
                 "(`--general` in a command), or enclose it in `mnemesh.without_user()` in Python "
-                "or `withoutUser` in TypeScript"
+                "or `withoutUser` in TypeScript. Upgrade a command or hook from before 0.10"
             )

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import click
 
+from mnemesh.versions import OTHER_INVITER
 from node.cli.command_group import (
     CommandGroup,
     Failure,
@@ -302,6 +303,8 @@ def _when_linked(
             if not is_away(error):
                 raise
         else:
+            if any(one["node_id"] == inviter_id and one["outdated"] for one in seen["members"]):
+                raise Failure(OTHER_INVITER)
             is_linked = any(
                 (one["node_id"] == inviter_id if inviter_id else one["linked"])
                 and one["status"] == "alive"  # in a large project, the inviter may have no link

@@ -71,6 +71,12 @@ def labels(node: Node, named: Sequence[Mapping[str, Any]] = ()) -> Callable[[str
     return partial(NODE_ID.sub, lambda found: by_id.get(found[0], found[0]))
 
 
+def _version(member: Mapping[str, Any]) -> str | None:
+    """A member of 0.9 or earlier does not name its version when it is refused."""
+    version: str | None = member.get("version")
+    return "outdated" if version is None and member.get("outdated") else version
+
+
 def _route(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]]) -> str | None:
     relays = [
         one["name"] or one["node_id"] for one in members if one["node_id"] == member.get("relay")
@@ -89,7 +95,7 @@ def summary(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]], mod
         "offline" if is_away else member["status"],
         _route(member, members),
         f"last contact {age(contact)} ago" if contact else never,
-        None if member.get("version") in (None, VERSION) else f"version {member['version']}",
+        None if _version(member) in (None, VERSION) else f"version {_version(member)}",
         "not in step" if member.get("in_step") is False else None,
         f"backlog {member.get('backlog', 0):,}",
         None if member.get("model") in (None, model, model[:64]) else f"model {member['model']}",
@@ -124,7 +130,7 @@ def members(answer: Answer) -> None:
             "node": one["node_id"],
             "status": one["status"],
             "in step": one.get("in_step"),
-            "version": one.get("version"),
+            "version": _version(one),
             "route": _route(one, answer["members"]),
             "contact": age(one["last_contact"]),
             "backlog": one.get("backlog"),

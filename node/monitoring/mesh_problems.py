@@ -349,10 +349,17 @@ async def deletion_problems(services: Services) -> AsyncIterator[NodeProblem]:
         yield NodeProblem(
             "deletions_waiting",
             f"has not acknowledged {n} deletions; its copies remain until it does",
-            "start it, or remove it with `mnemesh project revoke` if it is gone for good",
+            _way_back(services, peer),
             oldest,
             peer=peer.hex(),
         )
+
+
+def _way_back(services: Services, peer: NodeId) -> str:
+    """What to do about a member for which something waits."""
+    if other := services.mesh.links.outdated.get(peer):
+        return _other_protocol(peer, other.release).todo
+    return "start it, or remove it with `mnemesh project revoke` if it is gone for good"
 
 
 async def erasure_warnings(services: Services) -> list[NodeProblem]:
@@ -370,7 +377,7 @@ async def erasure_warnings(services: Services) -> list[NodeProblem]:
             "is unreachable, and "
             + ("an erasure waits" if count == 1 else f"{count} erasures wait")
             + " for its confirmation",
-            "start it, or remove it with `mnemesh project revoke` if it is gone for good",
+            _way_back(services, peer),
             since,
             peer=peer.hex(),
         )

@@ -132,7 +132,8 @@ class Member(Result):
     model: str | None  # its embedding model
     addresses: list[str]  # `address` and the others at which it is dialled
     key_holder: list[str]  # the projects whose key it holds
-    version: str | None  # of mnemesh; null if it has had no link since this node started
+    version: str | None  # of mnemesh; null if it has named none since this node started
+    outdated: bool  # it speaks another protocol, and counts as offline
     in_step: bool | None  # whether this node has all that it wants from there; null if not compared
 
 
@@ -277,6 +278,7 @@ async def members(call: Call, given: Nothing) -> MemberList:
             addresses=mesh.links.roster.addresses_of(each.node_id, access),
             key_holder=sorted(name for name, nodes in holders if each.node_id in nodes),
             version=views.member_version(mesh, each.node_id),
+            outdated=each.node_id in mesh.links.outdated,
             in_step=mesh.agreement.with_member(each.node_id),
         )
         for each in views.members(mesh)

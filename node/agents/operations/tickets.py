@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from dataclasses import dataclass, replace
 from typing import Annotated
 
@@ -12,14 +11,14 @@ from gossip.drivers.links.own_addresses import own_addresses
 from gossip.drivers.members import roster_exchange
 from gossip.settings import ADDRESS_CHARS, NAME_CHARS
 from gossip.wire.first_contact import MAX_TICKET, parse_ticket
+from mnemesh.versions import OTHER_INVITER
 from node.access.tokens import MAX_TTL_S, Permission
 from node.agents.operations.projects import ADDRESS_FORM, Revoked
 from node.api.inputs import Input, Nothing, StorableText, described, int_if_integral
 from node.api.operation import Call, operation, project_label
 from node.api.results import Result, Time
 from node.api.route import Route
-from node.config.edit import with_keys
-from storage.durable_files import write_file
+from node.config.edit import prepare_edit
 from storage.errors import Conflict, StartRefused, Unavailable
 from storage.identity.records import MAX_MEMBERS
 from storage.model import id_text, iso_time
@@ -157,6 +156,8 @@ async def redeem_ticket(call: Call, given: RedeemInput) -> Redeemed:
         if is_pending:
             raise Unavailable("the node restarts to join the mesh; repeat the request")
         await tickets.await_memories(used.project)
+        if ticket.node in call.services.mesh.links.outdated:
+            raise Conflict(OTHER_INVITER)
     return Redeemed(
         project=used.offer.project,
         project_id=id_text(used.project),
@@ -188,18 +189,13 @@ async def configure_gossip(call: Call, given: GossipInput) -> GossipIdentity:
                 "agent.yaml and restart the node"
             )
         if changes:
-            path = (services.workspace.root / "agent.yaml").resolve()
-            content = with_keys(path, "gossip", changes)
-            if not os.access(path.parent, os.W_OK) or (
-                path.exists() and not os.access(path, os.W_OK)
-            ):
-                keys = " and ".join(f"gossip.{key}" for key in changes)
-                raise Conflict(f"{path} is read-only; set {keys} in it and restart the node")
+            values = {f"gossip.{key}": value for key, value in changes.items()}
+            save = prepare_edit(services.workspace.root / "agent.yaml", values)
             if "listen" in changes:
                 await _listen(call, changes["listen"])
             mesh.replica.settings = new
             services.reloader.current = services.reloader.current.model_copy(update={"gossip": new})
-            write_file(path, content)
+            save()
             await mesh.roster_exchange.publish()
     return GossipIdentity(
         roster_exchange.own_name(mesh.replica), [*own_addresses(new, mesh.links.bound)]

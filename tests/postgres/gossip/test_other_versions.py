@@ -8,7 +8,11 @@ import pytest
 
 from gossip import views
 from gossip.wire.hello import PROTOCOL_VERSION
-from node.monitoring.mesh_problems import link_problems
+from node.access.authority import TRUSTED_LOCAL
+from node.agents.operations.tickets import RedeemInput, redeem_ticket
+from node.api.operation import Call
+from node.monitoring.mesh_problems import _way_back, link_problems
+from storage.errors import Conflict
 from tests.postgres.gossip import test_complete_erasures
 from tests.postgres.gossip.test_complete_erasures import ANN, pair, places, team_on
 from tests.support.mesh import FAST, MeshNode, Town, until
@@ -41,6 +45,7 @@ async def test_the_status_names_the_member_and_the_node_to_upgrade(town: Town, r
     assert release in problem.text
     assert upgraded in problem.todo
     assert views.member_version(lab.mesh, office.id) == release
+    assert _way_back(lab.services, office.id) == problem.todo
     assert lab.mesh.links.live() == office.mesh.links.live() == ()
     assert lab.count("old_peer_refused_total") > 0
 
@@ -80,3 +85,17 @@ async def test_what_each_side_did_meanwhile_reaches_the_other_after_the_upgrade(
     await until(has_caught_up, "the catching up")
     assert not await office.has(hers.memory.raw_id)
     assert [*link_problems(lab.services)] == []
+
+
+async def test_a_join_that_waits_says_that_the_inviter_runs_another_version(town: Town):
+    inviter = await town.node("inviter")
+    newcomer = await town.node("newcomer")
+    await inviter.projects.create("team")
+    await restart_as(inviter, proto=PROTOCOL_VERSION + 1)
+    _, ticket = await inviter.services.tickets.issue("team", 600, 1)
+    await newcomer.services.tickets.redeem(ticket)
+    await refused_by(newcomer, inviter)
+
+    call = Call(newcomer.services, None, TRUSTED_LOCAL, redeem_ticket)
+    with pytest.raises(Conflict, match="the inviting node runs another version"):
+        await redeem_ticket.handler(call, RedeemInput(ticket=ticket.text(), wait=True))

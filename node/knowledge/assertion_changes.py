@@ -9,7 +9,7 @@ from node.knowledge.labels import Labels
 from node.knowledge.ontology_change import OntologyChange
 from node.knowledge.payload import Moment, Payload, Share  # Share: a number from 0 to 1
 from storage.errors import Conflict, InvalidInput, NotFound
-from storage.model import MAX_AHEAD, MemoryId, find_id, id_text
+from storage.model import MAX_AHEAD, MemoryId, Visibility, find_id, id_text
 from storage.rows.knowledge import assertions
 from storage.rows.knowledge.assertions import Assertion
 from storage.rows.memory import memories
@@ -84,6 +84,8 @@ async def supersede_assertion(change: OntologyChange, given: SupersedeAssertion)
     speaker = given.speaker or old.speaker
     predicate = given.predicate or old.predicate
     (row,) = await memories.by_ids(change.tx, [old.id])
+    if row.visibility is Visibility.GLOBAL:
+        change.refuse_if_private("superseding this assertion")
     labels = Labels.of(change.source or row)
     made = await _store(change, old.entity_id, predicate, given, speaker, old.claim_id, labels)
     await change.supersede([old.id], made)

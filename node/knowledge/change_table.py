@@ -109,6 +109,27 @@ BATCHABLE: Final = frozenset(
 )
 """Operations that use only the row cache `OntologyChange.rows` and rename nothing. Consecutive ones
 in a batch share their SQL statements."""
+FOR_PRIVATE_TEXTS: Final = frozenset(
+    each.__name__
+    for each in (
+        create_entity,
+        create_action_type,
+        create_interface,
+        create_entity_alias,
+        merge_entities,
+        add_claim_value,
+        set_claim_value,
+        supersede_claim_value,
+        create_policy,
+        create_link,
+        attach_interface,
+        create_assertion,
+        supersede_assertion,
+        write_summary,
+    )
+)
+"""Operations that can keep their effect from users and colleagues; see `OntologyChange.is_private`.
+The others change what all readers have in common, such as a name, so they refuse a private text."""
 PAYLOADS: Final[Mapping[str, type[Payload]]] = MappingProxyType(
     {name: get_type_hints(each)["given"] for name, each in CHANGES.items()}
 )

@@ -7,7 +7,7 @@ and results, `attribute` names the id of a claim of either kind.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
 from typing import Annotated, Any, Literal, TypeAlias
 
@@ -128,6 +128,16 @@ class _FilledSlot(msgspec.Struct, frozen=True):
     labels: Labels
     """Those of a new value."""
     has_source: bool
+    is_private: bool
+    """Whether the new value is; see `OntologyChange.is_private`."""
+
+    def may_end(self, claim: Claim) -> bool:
+        """Whether the new value can supersede another. A private one would take it from users."""
+        return claim.is_private or not self.is_private
+
+    def seen_with(self, found: Iterable[Claim]) -> list[Claim]:
+        """The values that every reader of the new one sees. No others can stand in its place."""
+        return [each for each in found if self.is_private or not each.is_private]
 
     @property
     def active(self) -> list[Claim]:
@@ -199,7 +209,8 @@ async def add_claim_value(change: OntologyChange, given: AddClaimValue) -> dict[
         )
     if not place.ended and place.successor is None:
         await _check_room(change, filled)
-    new = await _store(change, filled, given, next(iter(place.ended), None), place.at)
+    previous = next(iter(filled.seen_with(place.ended)), None)
+    new = await _store(change, filled, given, previous, place.at)
     found = []
     for each in filled.active if is_attribute else ():
         reason = contradiction_risk(given.value, each.content or "").reason
@@ -235,6 +246,8 @@ async def supersede_claim_value(
     ended = filled.named(claim_id, given.old_value)
     if not ended:
         raise InvalidInput("No active claim values matched supersession payload")
+    if not all(map(filled.may_end, ended)):
+        change.refuse_if_private("ending a global value")
     if given.kind == CONSTRAINT:
         raise Conflict(
             "Refusing to end active constraint claim without force: "
@@ -295,6 +308,8 @@ async def restore_claim_version(
     versions = await change.rows.values(claim.slot)
     others = [*labels.among(versions), *labels.yielding_to(versions)]
     active = [each for each in others if each.is_active and each.id != claim.id]
+    if claim.is_private:
+        active = [each for each in active if each.is_private]
     if not claim.is_active:
         await change.restore(claim)
     await change.supersede(_ids(active), claim.id)
@@ -339,7 +354,9 @@ async def _filled_slot(
     )
     versions = await change.rows.values(slot)
     source = change.source
-    return _FilledSlot(entity, aspect, slot, versions, Labels.of(source), source is not None)
+    labels = Labels.of(source)
+    has_source = source is not None
+    return _FilledSlot(entity, aspect, slot, versions, labels, has_source, change.is_private)
 
 
 def _named(change: OntologyChange, filled: _FilledSlot, given: AddClaimValue) -> list[Claim]:
@@ -354,7 +371,9 @@ def _named(change: OntologyChange, filled: _FilledSlot, given: AddClaimValue) ->
             raise InvalidInput("payload.replaces is not the id or text of a current value")
         if equal in meant:
             raise InvalidInput("payload.replaces names the new value itself")
-        found |= {each.id: each for each in meant}
+        if not all(map(filled.may_end, meant)) and not change.quotes_a_text:
+            change.refuse_if_private("replacing a global value")
+        found |= {each.id: each for each in meant if filled.may_end(each)}
     if found and given.kind == CONSTRAINT and not given.force:
         raise Conflict("Refusing to replace active constraint claim without force")
     return [*found.values()]
@@ -383,7 +402,8 @@ async def _place(
     is_dated = given.created_at is not None or (source is not None and source.dated)
 
     # The assistant adds nothing by repeating the user, and the user corrects it at any date.
-    said_by_user = [x for x in filled.labels.yielding_to(filled.versions) if x not in named]
+    seen = filled.seen_with(filled.versions)
+    said_by_user = [x for x in filled.labels.yielding_to(seen) if x not in named]
     if repeated := next((each for each in said_by_user if _is_equal(each, value)), None):
         return _Placement(at, same=repeated, ended=[], successor=None)
     said_by_assistant = [each for each in filled.active if filled.labels.outranks(each)]
@@ -394,17 +414,19 @@ async def _place(
     ended_ids = {each.id for each in ended}
     true_then, true_later = await _values_around(change, filled, starts_at, ended_ids)
     ended += [x for x in true_then if x.id not in ended_ids and ends(value, x.content or "")]
+    ended = [each for each in ended if filled.may_end(each)]
 
     # A dated value repeats only one of the same date. A user who repeats the assistant makes the
     # value their own, so it is stored again.
     repeatable = [x for x in true_then if x.created_at == at] if is_dated else filled.active
+    repeatable = filled.seen_with(repeatable)
     same = next((x for x in repeatable if _is_equal(x, value) and x not in said_by_assistant), None)
     if same is not None:
         others = [each for each in ended if each.is_active and each.id != same.id]
         return _Placement(at, same=same, ended=others if same.is_active else [], successor=None)
 
     # The new value may be outdated already.
-    prevailing = [*true_later, *said_by_user]
+    prevailing = [*filled.seen_with(true_later), *said_by_user]
     successor = next((each.id for each in prevailing if ends(each.content or "", value)), None)
     if successor is None and source is not None:
         successor = source.superseded_by
@@ -496,9 +518,10 @@ async def _set(
         )
     if not active:
         await _check_room(change, filled)
-    if same is not None:  # it becomes the only value, as a new version
+    if same is not None and filled.may_end(same):  # it becomes the only value, as a new version
         place = msgspec.structs.replace(place, ended=[same, *place.ended])
-    previous = next(iter(place.ended or filled.labels.among(filled.versions)), None)
+    earlier = filled.seen_with([*place.ended, *filled.labels.among(filled.versions)])
+    previous = next(iter(earlier), None)
     new = await _store(change, filled, given, previous, place.at)
     return (
         filled.ids
@@ -552,6 +575,7 @@ async def _store(
             metadata=filled.labels.metadata,
             holds_from=holds_from,
             holds_until=holds_until,
+            is_private=change.is_private,
         )
     )
     await change.save(filled.entity)  # updates its modification time

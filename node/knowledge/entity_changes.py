@@ -14,7 +14,6 @@ from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import find_id, id_text, iso_time
 from storage.rows.knowledge import claims, entities
-from storage.rows.knowledge.entities import Entity
 from storage.text.entity_names import ENTITY_TYPES, UNKNOWN, canonical, stored_name
 
 EntityType: TypeAlias = Literal[ENTITY_TYPES]  # type: ignore[valid-type]
@@ -71,20 +70,18 @@ def check_entity_type(context: WriteContext, name: str, field: str) -> None:
 
 async def create_entity(change: OntologyChange, given: CreateEntity) -> dict[str, Any]:
     """Create an entity, unless it exists."""
-    kind = given.entity_type
-    description = given.description
-    check_entity_type(change.context, kind, "payload.entity_type")
-    return _entity_result(await change.entity_or_new(given.name, kind, description, field="name"))
+    check_entity_type(change.context, given.entity_type, "payload.entity_type")
+    return await _create(change, given.name, given.entity_type, given.description)
 
 
 async def create_action_type(change: OntologyChange, given: CreateNamed) -> dict[str, Any]:
     """Create an entity of type `action`."""
-    return _entity_result(await change.entity_or_new(given.name, "action", field="name"))
+    return await _create(change, given.name, "action")
 
 
 async def create_interface(change: OntologyChange, given: CreateNamed) -> dict[str, Any]:
     """Create an entity of type `interface`, which other entities implement."""
-    return _entity_result(await change.entity_or_new(given.name, "interface", field="name"))
+    return await _create(change, given.name, "interface")
 
 
 async def rename_entity(change: OntologyChange, given: RenameEntity) -> dict[str, Any]:
@@ -164,5 +161,9 @@ async def archive_entity_alias(change: OntologyChange, given: ArchiveAlias) -> d
     return {"entityId": id_text(entity.id), "aliasId": id_text(alias_id), "archived": True}
 
 
-def _entity_result(entity: Entity) -> dict[str, Any]:
+async def _create(
+    change: OntologyChange, name: str, entity_type: str, description: str | None = None
+) -> dict[str, Any]:
+    entity = await change.entity_or_new(name, entity_type, description, field="name")
+    await change.restate(entity, description)
     return {"entityId": id_text(entity.id), "entity": entity.name}

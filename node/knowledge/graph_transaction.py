@@ -12,13 +12,13 @@ from itertools import groupby
 from typing import Final, Self, TypeAlias
 
 from node.knowledge.batch_rows import BatchRows
-from node.knowledge.change_table import BATCHABLE, CHANGES
+from node.knowledge.change_table import BATCHABLE, CHANGES, FOR_PRIVATE_TEXTS
 from node.knowledge.ontology_change import NewInGraph, OntologyChange
 from node.knowledge.payload import Payload
 from node.memory.context import WriteContext
 from node.memory.writing.drafts import PreparedDraft
 from storage.errors import Conflict, InvalidInput, MnemeshError, NotFound
-from storage.model import AgentProfile, Memory, MemoryId, find_id
+from storage.model import AgentProfile, Memory, MemoryId, Visibility, find_id
 from storage.postgres.pool import Tx
 from storage.rows.deletion import user_scopes
 from storage.rows.deletion.scopes import Epochs
@@ -75,6 +75,16 @@ class GraphTransaction:
     async def log(self, given: Sequence[Proposal]) -> None:
         """Append proposals to the operation log."""
         await proposals.add(self.tx, self.graphs.current, given, self.context.now())
+
+    async def propose(self, given: Sequence[Proposal]) -> list[Proposal]:
+        """Log pending proposals with the memories that they cite; forgetting one rejects them."""
+        made = []
+        for each in given:
+            cited = [row.id for row in await self._cited(each)]
+            memory_ids = tuple(dict.fromkeys((*each.memory_ids, *cited)))
+            made.append(replace(each, memory_ids=memory_ids))
+        await self.log(made)
+        return made
 
     async def apply(self, given: Sequence[PreparedChange], places: Sequence[str]) -> list[Proposal]:
         """Apply changes in order and log them; returns the log rows.
@@ -142,6 +152,7 @@ class GraphTransaction:
             return None
         if source_id not in self.sources:
             rows = await memories.by_ids(self.tx, [source_id], lock=True)
+            self._check_audience(rows)
             owner = self.agent.id, self.agent.user_id
             own = [each for each in rows if (each.agent_id, each.user_id) == owner]
             if own and own[0].project_id != self.agent.project_id:
@@ -158,8 +169,21 @@ class GraphTransaction:
         named = (each.get("memory_id") for each in proposal.evidence if isinstance(each, dict))
         ids = [found for each in named if isinstance(each, str) and (found := find_id(each))]
         rows = await memories.by_ids(self.tx, ids, lock=True) if ids else []
+        self._check_audience(rows)
         owner = self.agent.id, self.agent.project_id, self.agent.user_id
         return [each for each in rows if (each.agent_id, each.project_id, each.user_id) == owner]
+
+    def _check_audience(self, rows: Sequence[Memory]) -> None:
+        """Raises Conflict for a text that the general graph would show to further readers."""
+        if self.agent.user_id is not None:
+            return
+        for row in rows:
+            if row.agent_id != self.agent.id:
+                continue
+            if row.user_id is not None:
+                raise Conflict("the source belongs to a user; pass that user_id")
+            if row.project_id != self.agent.project_id and row.visibility is not Visibility.GLOBAL:
+                raise Conflict("the source belongs to another project")
 
     async def _change(self, ready: PreparedChange, rows: BatchRows) -> Proposal:
         """Apply one change; returns its completed proposal."""
@@ -195,6 +219,8 @@ class GraphTransaction:
             other_sources=[*sources.values()][1:],
             new=self.new,
         )
+        if proposal.operation not in FOR_PRIVATE_TEXTS:
+            change.refuse_if_private(proposal.operation)
         result = await CHANGES[proposal.operation](change, ready.payload)
         done = replace(
             proposal,

@@ -65,7 +65,10 @@ class AttachInterface(Payload, kw_only=True):
 
 
 async def create_link(change: OntologyChange, given: CreateLink) -> dict[str, Any]:
-    """Link two entities; an existing link of the type is changed and active again."""
+    """Link two entities; an existing link of the type is changed and active again.
+
+    A private text leaves a link as it is if everyone sees it.
+    """
     source = await change.entity_or_new(
         given.source_entity, given.source_type, field="source_entity"
     )
@@ -83,20 +86,28 @@ async def create_link(change: OntologyChange, given: CreateLink) -> dict[str, An
         strength=given.strength,
         confidence=given.confidence,
         reason=_reason(given.link_type, given.reason or change.rationale),
-        memory_id=None if change.source is None else change.source.id,
+        memory_id=change.source_id,
         aspect_id=await _aspect_id(change, source.id, given.aspect, former),
         proposal_id=change.proposal_id,  # this operation's entry in the log of changes
         created_at=former.created_at if former else change.now,
         updated_at=change.now,
     )
-    await change.rows.put_link(link)
+    is_kept = change.is_private and await _is_seen_by_all(change, former)
+    if not is_kept:
+        await change.rows.put_link(link)
     return {
         "dependencyId": id_text(link.id),
         "sourceId": id_text(source.id),
         "targetId": id_text(target.id),
-        "updated": former is not None,
+        "updated": former is not None and not is_kept,
         "reactivated": former is not None and former.archived_at is not None,
     }
+
+
+async def _is_seen_by_all(change: OntologyChange, link: EntityLink | None) -> bool:
+    if link is None or link.archived_at is not None:
+        return False
+    return await change.is_global_text(link.memory_id)
 
 
 async def attach_interface(change: OntologyChange, given: AttachInterface) -> dict[str, Any]:

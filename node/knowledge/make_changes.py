@@ -104,11 +104,11 @@ async def propose_all(
     """Store operations as pending proposals; payloads are not yet checked against their types."""
     pending = new_proposals(context, given)
 
-    async def work(tx: Tx) -> None:
-        await (await GraphTransaction.begin(tx, context, agent)).log(pending)
+    async def work(tx: Tx) -> list[Proposal]:
+        graph = await GraphTransaction.begin(tx, context, agent)
+        return await graph.propose(pending)
 
-    await context.db.transact(work)
-    return pending
+    return await context.db.transact(work)
 
 
 async def apply_proposal(

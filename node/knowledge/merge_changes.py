@@ -43,6 +43,9 @@ async def merge_entities(change: OntologyChange, given: MergeEntities) -> dict[s
     sources, already = await _sources(change, target, given.sources)
     if not sources and not already:
         raise InvalidInput("No distinct source entities to merge")
+    for each in sources:
+        if change.is_private and await change.is_global_entity(each):
+            change.refuse_if_private(f"merging {each.name}")
     warnings = [f"{each.name} is pinned" for each in sources if each.pinned_at is not None]
     warnings += [
         f"{each.name} is a {each.entity_type}, {target.name} a {target.entity_type}"

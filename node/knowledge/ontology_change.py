@@ -29,6 +29,7 @@ from storage.model import AgentProfile, Memory, MemoryId, Visibility, find_id, i
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.deletion.scopes import Epochs
+from storage.rows.knowledge import derived_memories
 from storage.rows.knowledge.claims import Claim
 from storage.rows.knowledge.entities import Archivable, Aspect, Entity
 from storage.rows.knowledge.entity_links import EntityLink
@@ -109,6 +110,37 @@ class OntologyChange:
         private = (each for each in sources if each.visibility is not Visibility.GLOBAL)
         return next(private, self.source).id
 
+    @property
+    def is_private(self) -> bool:
+        """Whether it comes from a private text, and so must not change what others see.
+
+        Those others are the agent's users and colleagues. A user's own graph is hers alone.
+        """
+        if self.source is None or self.agent.user_id is not None:
+            return False
+        sources = (self.source, *self.other_sources)
+        return any(each.visibility is not Visibility.GLOBAL for each in sources)
+
+    def refuse_if_private(self, action: str) -> None:
+        """Raises Conflict if it `is_private`. `action` is what others would notice."""
+        if self.is_private:
+            raise Conflict(
+                f"{action} would change what users and colleagues see, but the source is private. "
+                "To change it for everyone, leave out the source and the evidence's memory_id; "
+                "otherwise state it as a claim"
+            )
+
+    async def is_global_text(self, text_id: MemoryId | None) -> bool:
+        """Whether everyone sees what comes from a text. True for None, which stands for no text."""
+        if text_id is None:
+            return True
+        return await derived_memories.is_global_text(self.tx, text_id)
+
+    async def is_global_entity(self, entity: Entity) -> bool:
+        """Whether the agent's users and colleagues see an entity."""
+        await self.rows.write()
+        return await derived_memories.is_global_entity(self.tx, entity.id, entity.source_id)
+
     async def entity(self, selector: str) -> Entity:
         """The active entity with an id, name or alias. Raises NotFound, Conflict for several."""
         entity_id = find_id(selector)
@@ -147,12 +179,27 @@ class OntologyChange:
         entity = _only(found, selector)
         changed = entity
         if description and description != entity.description:
+            if self.is_private and await self.is_global_text(entity.source_id):
+                self.refuse_if_private(f"describing {entity.name}")
             changed = replace(entity, description=description, source_id=self.source_id)
-        if entity_type != UNKNOWN and find_id(selector) is None:
+        has_new_type = entity_type not in (UNKNOWN, entity.entity_type)
+        if has_new_type and find_id(selector) is None and await self._may_retype(entity):
             changed = replace(changed, entity_type=entity_type)
         if changed != entity:
             await self.save(changed)
         return changed
+
+    async def _may_retype(self, entity: Entity) -> bool:
+        return not (self.is_private and await self.is_global_entity(entity))
+
+    async def restate(self, entity: Entity, description: str | None) -> None:
+        """Become the source of an entity from a private text, if this says as much in public."""
+        if self.is_private or self.agent.user_id is not None:
+            return
+        if entity.source_id == self.source_id or entity.description not in (None, description):
+            return
+        if not await self.is_global_text(entity.source_id):
+            await self.save(replace(entity, source_id=self.source_id))
 
     async def _new_entity(self, name: str, entity_type: str, description: str | None) -> Entity:
         made = Entity(

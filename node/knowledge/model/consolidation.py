@@ -17,7 +17,7 @@ from node.knowledge.model.passages import day_label
 from node.knowledge.model.prompt import Answer, Task
 from node.knowledge.model.summaries import MAX_CHARACTERS, MIN_LINE, Line
 from node.knowledge.sourced_facts import NEEDS_REVIEW, SourcedFact
-from storage.model import id_text
+from storage.model import Visibility, id_text
 from storage.rows.knowledge import model_inputs
 from storage.rows.knowledge.model_inputs import Statement
 from storage.text.entity_names import canonical
@@ -74,6 +74,9 @@ def _supersession(old: Statement | None, new: Statement | None) -> SourcedFact |
         or old.said_at > new.said_at
         or Labels.of(old.memory).scope_label != Labels.of(new.memory).scope_label
     ):
+        return None
+    is_private = new.memory.user_id is None and new.memory.visibility is not Visibility.GLOBAL
+    if is_private and old.memory.visibility is Visibility.GLOBAL:
         return None
     payload = {
         "entity": id_text(old.entity_id),

@@ -305,7 +305,8 @@ CREATE VIEW public.claims AS
     m.scope_label,
     m.metadata,
     a.holds_from,
-    a.holds_until
+    a.holds_until,
+    ((m.user_id IS NULL) AND (m.visibility <> 'global'::text)) AS is_private
    FROM (public.entity_attributes a
      JOIN public.memory_rows m ON (((m.id)::bytea = (a.id)::bytea)));
 
@@ -316,7 +317,7 @@ CREATE FUNCTION public.claims_at(as_of timestamp with time zone) RETURNS SETOF p
            previous_attribute_id, proposal_id, superseded_by, importance, pinned, created_at, updated_at, content,
            CASE WHEN as_of IS NOT NULL AND status = 'superseded' AND true_at(created_at, superseded_at, as_of)
                 THEN 'active' ELSE status END,
-           superseded_at, scope_label, metadata, holds_from, holds_until
+           superseded_at, scope_label, metadata, holds_from, holds_until, is_private
     FROM claims WHERE true_at(created_at, NULL, as_of)
 $$;
 

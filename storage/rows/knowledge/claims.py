@@ -66,6 +66,8 @@ class Claim:
     metadata: str | None = None
     holds_from: CalendarDate | None = None
     holds_until: CalendarDate | None = None
+    is_private: bool = False
+    """Whether it is in a general graph, and hidden from the agent's users and colleagues."""
 
     @property
     def starts_at(self) -> datetime:

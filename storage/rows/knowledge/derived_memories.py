@@ -65,6 +65,16 @@ async def facts_of(tx: Tx, memory_id: MemoryId) -> list[DerivedFact]:
     return [DerivedFact(**dict(row)) for row in await tx.fetch(SQL.facts_of, id=memory_id)]
 
 
+async def is_global_text(tx: Tx, memory_id: MemoryId) -> bool:
+    """Whether a memory exists and is global."""
+    return bool(await tx.fetchval(SQL.is_global_text, id=memory_id))
+
+
+async def is_global_entity(tx: Tx, entity_id: bytes, source_id: MemoryId | None) -> bool:
+    """Whether an entity comes from more than private texts."""
+    return bool(await tx.fetchval(SQL.is_global_entity, id=entity_id, source_id=source_id))
+
+
 async def derive(tx: Tx, graph: int, made: Sequence[Derivation]) -> None:
     """Record derivations."""
     await write(tx, SQL.derive, made, graph=graph)

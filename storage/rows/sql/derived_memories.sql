@@ -213,3 +213,11 @@ WITH gone AS (
 )
 SELECT 'ontology_proposals' AS place, encode(id, 'hex') AS rid FROM operations
 UNION ALL SELECT 'entity_dependency_history', id::text FROM changes;
+
+-- name: is_global_text
+-- Whether a memory is global.
+SELECT is_global_text(:id::bytea);
+
+-- name: is_global_entity
+-- Whether the users and colleagues of an entity's agent see it.
+SELECT is_global_entity(:id::bytea, :source_id::bytea);

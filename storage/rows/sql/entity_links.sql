@@ -69,6 +69,7 @@ WHERE memory_id = ANY (:sources::bytea[]) AND archive_reason = :reason;
 
 -- name: links_of_claims
 -- The links from texts that may say the same as one of the claims: they join its entity to one that it names.
+-- A private claim of the general graph has only the links from private texts.
 SELECT a.id::bytea AS claim_id, l.id::bytea, l.dependency_type, other.name AS other_name, l.archived_at, l.archive_reason,
        s.created_at AS said_at
 FROM entity_attributes a JOIN memories m ON m.id = a.id JOIN entity_aspects p ON p.id = a.aspect_id
@@ -76,6 +77,7 @@ JOIN entity_dependencies l ON l.source_entity_id = p.entity_id OR l.target_entit
 JOIN entities other ON other.id = CASE l.source_entity_id WHEN p.entity_id THEN l.target_entity_id ELSE l.source_entity_id END
 JOIN live_rows s ON s.id = l.memory_id
 WHERE a.id = ANY (:ids::bytea[]) AND position(split_part(other.canonical_name, ' ', 1) IN m.normalized_content) > 0
+  AND (m.visibility = 'global' OR m.user_id IS NOT NULL OR s.visibility <> 'global')
 ORDER BY l.id;
 
 -- name: resume_links

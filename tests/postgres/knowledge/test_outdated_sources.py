@@ -359,7 +359,7 @@ async def test_no_limit_drops_a_fact(edge, chat):
     assert await current_claims(edge) == things
 
 
-async def test_a_colleague_learns_nothing_from_a_private_successor(edge, chat):
+async def test_a_private_value_outdates_no_global_text(edge, chat):
     await turn_on(edge, chat, private=True, apply=True)
     project = await edge.world.project("team")
     for name in ("lead", "coder"):
@@ -371,6 +371,6 @@ async def test_a_colleague_learns_nothing_from_a_private_successor(edge, chat):
         await store(edge, text, agent_id="lead", visibility=visibility)
         chat.script.append({"claims": [fact(text, "price", f"Price: {text}", entity="Lumo")]})
         await tick(edge)
-    for name, is_marked in (("lead", True), ("coder", False)):
+    for name, is_owner in (("lead", True), ("coder", False)):
         found = await post(edge, "context", query="What does Lumo cost?", agent_id=name)
-        assert ("outdated" in found["text"], "55" in found["text"]) == (is_marked, is_marked)
+        assert ("outdated" in found["text"], "55" in found["text"]) == (False, is_owner)

@@ -313,7 +313,7 @@ TOOLS: Final = (
             "group": _text(),
             "replaces": _text("Id or text of the value this supersedes"),
             "created_at": _text("When it became true"),
-            "evidence": _text("A quote"),
+            "evidence": _text("Its memory's id, or a quote. Keeps a private fact private"),
         },
         ("entity", "aspect", "claim", "value"),
         writes=True,

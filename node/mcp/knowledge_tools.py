@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any, Final
 
 import msgspec
@@ -15,8 +16,10 @@ from node.knowledge.operations.ontology import change_ontology
 from node.mcp.cursors import continue_at, read_cursor
 from node.mcp.local_times import local_date
 from node.mcp.tool_call import ToolAnswer, ToolCall
+from storage.content import check_text
 from storage.errors import InvalidInput
-from storage.model import id_text, iso_time
+from storage.model import ID_FORM, id_text, iso_time
+from storage.rows.knowledge import derived_memories
 from storage.rows.knowledge.outlines import EntitySummary
 from storage.rows.knowledge.proposals import Proposal
 
@@ -72,11 +75,27 @@ async def propose_fact(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     check_payload(call.services.writing, "add_claim_value", given)
     wanted: dict[str, Any] = {"operation": "add_claim_value", "payload": given, "propose": True}
     if quote is not None:
-        wanted["evidence"] = [{"quote": quote}]
+        wanted["evidence"] = await _evidence(call, quote)
     made: Proposal = await call.run(change_ontology, wanted)
     fields = {"proposal": id_text(made.id), "status": made.status}
     text = f"proposed: {fields['proposal']}; awaiting human review"
     return ToolAnswer(fields, text).scrubbed_if(is_scrubbed)
+
+
+async def _evidence(call: ToolCall, quote: object) -> list[dict[str, Any]]:
+    """A quote with the memories that it is from, so that the fact is no wider than they are.
+
+    Those are the ones whose ids it has, or else a private one that alone has its words.
+    """
+    if not isinstance(quote, str):
+        raise InvalidInput("evidence must be a string")
+    ids = [found[0] for found in re.finditer(ID_FORM, quote)]
+    if not ids:
+        agent = call.caller(change_ontology)
+        words = check_text(quote, "evidence").strip(' \n."“”')
+        source = await call.services.writing.db.read(derived_memories.private_source, agent, words)
+        ids = [] if source is None else [id_text(source)]
+    return [{"quote": quote, "memory_id": each} for each in ids] or [{"quote": quote}]
 
 
 async def _entities(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:

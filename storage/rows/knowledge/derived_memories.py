@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 
 import msgspec
 
-from storage.model import MemoryId
+from storage.model import AgentProfile, MemoryId, Visibility
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.deletion import tombstones
@@ -73,6 +73,18 @@ async def is_global_text(tx: Tx, memory_id: MemoryId) -> bool:
 async def is_global_entity(tx: Tx, entity_id: bytes, source_id: MemoryId | None) -> bool:
     """Whether an entity comes from more than private texts."""
     return bool(await tx.fetchval(SQL.is_global_entity, id=entity_id, source_id=source_id))
+
+
+async def private_source(tx: Tx, agent: AgentProfile, words: str) -> MemoryId | None:
+    """A private general memory with these words, unless a global one has them too."""
+    if agent.user_id is not None or not words:
+        return None
+    row = await tx.fetchrow(
+        SQL.most_visible_with_words, agent_id=agent.id, project_id=agent.project_id, words=words
+    )
+    if row is None or row["visibility"] == Visibility.GLOBAL.value:
+        return None
+    return MemoryId(row["id"])
 
 
 async def derive(tx: Tx, graph: int, made: Sequence[Derivation]) -> None:

@@ -221,3 +221,10 @@ SELECT is_global_text(:id::bytea);
 -- name: is_global_entity
 -- Whether the users and colleagues of an entity's agent see it.
 SELECT is_global_entity(:id::bytea, :source_id::bytea);
+
+-- name: most_visible_with_words
+-- A general memory of an agent that has the words, if possible a global one.
+SELECT id::bytea, visibility FROM live_rows
+WHERE agent_id = :agent_id AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_id IS NULL
+  AND strpos(lower(content), lower(:words::text)) > 0
+ORDER BY visibility = 'global' DESC, first_hlc DESC LIMIT 1;

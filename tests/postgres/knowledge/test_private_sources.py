@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from node.knowledge.change_table import CHANGES, FOR_PRIVATE_TEXTS
-from tests.support.mcp_calls import tool_text
+from tests.support.mcp_calls import tool, tool_text
 from tests.support.services import edge
 
 __all__ = ["edge"]
@@ -155,6 +155,26 @@ async def test_a_users_memory_is_no_source_of_a_general_fact(edge):
     hers = await post(edge, "memory/remember", content="I use Oracle", user_id="ann")
     refused = await change(edge, "add_claim_value", SLOT | {"value": "Oracle"}, hers["id"])
     assert "belongs to a user" in refused.text
+
+
+@pytest.mark.parametrize(
+    ("evidence", "is_seen"),
+    [
+        ("{id}", False),
+        ("see memory {id}.", False),
+        ('"will go bankrupt in March."', False),
+        ("Harbour", True),
+        ("Their letter says so", True),
+    ],
+)
+async def test_a_proposed_fact_is_as_private_as_its_evidence(edge, evidence, is_seen):
+    await note(edge, "Harbour uses Postgres", links=[LINK])
+    private = await note(edge, "Harbour will go bankrupt in March", "private")
+    fact = HARBOUR | {"aspect": "insolvency", "claim": "when", "value": "March"}
+    made = await tool(edge, "propose_fact", fact | {"evidence": evidence.format(id=private)})
+    await post(edge, f"ontology/proposals/{made['proposal']}/apply")
+    assert "March" in await seen(edge, "/mcp")
+    assert ("insolvency" in await seen(edge)) == is_seen
 
 
 async def test_a_proposal_goes_with_the_memory_that_it_cites(edge):

@@ -26,6 +26,7 @@ from node.importing.origins import Origin, label, readable
 from node.importing.parsers.formats import BY_SUFFIX, FORMATS, FileFormat
 from node.importing.parsers.piece import Fault, Piece, Skipped, SourceFile, add_note
 from node.importing.parsers.times import Times
+from node.importing.personal_exports import is_in_export
 from node.text_files import is_damaged
 from storage.content import MAX_BYTES
 from storage.model import compose
@@ -37,7 +38,7 @@ EMPTY: Final = "has no text"
 MAX_NOTES: Final = 1_000
 MAX_PREVIOUS: Final = 8
 """The most `previous_source_ids` that the node takes."""
-PERSONAL: Final = "not shared: the messages of a person's own chats; see --share"
+PERSONAL: Final = "not shared: what may be a person's own chats or export; see --share"
 REPEATED_ID: Final = "kept as metadata: a source_id that an earlier record with another text has"
 _CONVERSIONS: Final = {
     **dict.fromkeys((".doc", ".odt", ".rtf", ".pages"), ".docx"),
@@ -102,6 +103,8 @@ class Findings:
     """Hashes of the source ids that records gave themselves, and of their texts."""
     date_orders: Callable[[Path], set[str]] = field(default_factory=lambda: cache(orders_in_folder))
     """`orders_in_folder`, which lists each folder at most once in an import."""
+    is_in_export: Callable[[Path], bool] = field(default_factory=lambda: cache(is_in_export))
+    """`is_in_export`, likewise."""
 
     def note(self, text: str, place: str, count: int = 1) -> None:
         add_note(self.notes, text, place, count, MAX_NOTES)
@@ -197,6 +200,7 @@ class _Reading:
         results = format_.read(file)
         if format_.is_for_notes:
             results = read_note(results, file, self.findings.date_orders)
+        is_of_export = bool(origin.trail) and self.findings.is_in_export(path.resolve().parent)
         is_empty = True
         is_complete = True
         for each in results:
@@ -206,7 +210,7 @@ class _Reading:
                 if self._would_overwrite(found):
                     file.note(REPEATED_ID, found.at)
                     found = _without_own_id(found)
-                if found.is_personal:
+                if found.is_personal or (is_of_export and not _has_own_rules(found)):
                     found = _as_personal(found, file)
                 for part in _parts(found, title, options.model_tokens):
                     body = _body(part, title, self.extras)
@@ -239,8 +243,13 @@ class _Reading:
         return self.findings.identities.setdefault(identity, text) != text
 
 
+def _has_own_rules(piece: Piece) -> bool:
+    """Whether it is a line of `mnemesh export`, or a turn of a coding assistant."""
+    return "id" in piece.fields or "transcript" in piece.fields
+
+
 def _as_personal(piece: Piece, file: SourceFile) -> Piece:
-    """A part of a person's own chats. A visibility that the file states comes first."""
+    """A part of a person's own chats or export. A visibility that the file states comes first."""
     if not (file.share or "visibility" in piece.fields):
         file.note(PERSONAL, piece.at)
     defaults = {"visibility": "global" if file.share else "private", "scrub": True}

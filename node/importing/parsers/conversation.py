@@ -67,9 +67,12 @@ def turns(
     conversation: str | None = None,
     title: object = None,
     *,
-    is_personal: bool = False,
+    is_of_team: bool = False,
 ) -> Iterator[ReadResult]:
-    """A piece for each message with text; `conversation` is an id that holds across files."""
+    """A piece for each message with text; `conversation` is an id that holds across files.
+
+    They count as a person's own, unless the export shows that they are from a team's channel.
+    """
     about = {"title": scrub(title)} if title and isinstance(title, str) else {}
     unread: set[str] = set()
     sides = Sides()
@@ -94,7 +97,7 @@ def turns(
                 found,
                 conversation=conversation,
                 key=None if key is None else str(key),
-                is_personal=is_personal or found.is_personal,
+                is_personal=not is_of_team,
             )
         yield found
     file.note_missing_side(sides)

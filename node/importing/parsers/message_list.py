@@ -8,7 +8,7 @@ from typing import Any, Final
 from node.importing.parsers.content import text_of
 from node.importing.parsers.conversation import list_if_any, turns
 from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
-from node.importing.parsers.record import SPEAKER, is_record, read_record, text_in
+from node.importing.parsers.record import is_record, read_record, text_in
 
 _NOTICES: Final = (
     *("GuildMemberJoin", "ChannelPinnedMessage", "ChannelNameChange", "ChannelIconChange"),
@@ -44,23 +44,17 @@ def read(conversation: dict[str, Any], file: SourceFile) -> Iterator[ReadResult]
     seen: Iterator[Any] = (
         {} if _is_notice(each) else _with_embeds(each) for each in conversation["messages"]
     )
-    yield from turns(seen, file, title=title, is_personal=_is_personal(conversation))
+    yield from turns(seen, file, title=title, is_of_team=_is_of_team(conversation))
 
 
-def _is_personal(conversation: dict[str, Any]) -> bool:
-    """Whether it may be a person's own chat, as opposed to a team's channel."""
+def _is_of_team(conversation: dict[str, Any]) -> bool:
+    """Whether it is known to be a channel of a Discord server, or a stream of Zulip."""
     channel = conversation.get("channel")
-    is_direct = isinstance(channel, dict) and str(channel.get("type")).startswith("Direct")
-    is_of_matrix = "room_name" in conversation  # its export does not say who is in the room
+    if isinstance(channel, dict):
+        kind = str(channel.get("type"))
+        return kind.startswith("Guild") and "Private" not in kind
     messages = (each for each in conversation["messages"] if isinstance(each, dict))
-    return is_direct or is_of_matrix or any(map(_is_personal_message, messages))
-
-
-def _is_personal_message(message: dict[str, Any]) -> bool:
-    is_of_assistant = any(message.get(name) == "assistant" for name in SPEAKER)
-    is_of_takeout = "creator" in message  # Google exports all chats of one person
-    is_direct = message.get("type") == "private"  # in Zulip
-    return is_of_assistant or is_of_takeout or is_direct
+    return all(each.get("type") == "stream" for each in messages)
 
 
 def _with_embeds(message: Any) -> Any:

@@ -46,8 +46,10 @@ VAGUE: Final = ("message", "body", "contents")
 IDENTIFYING: Final = ("source_type", "source_id", "idempotency_key", "sequence", "position")
 """Fields that identify a single memory, so a document's sections cannot share them."""
 RESTRICTING: Final = ("visibility", "expires_at", "ttl_seconds", "user_id")
-_CHAT_SPEAKERS: Final = frozenset({"user", "human", "assistant", "gpt"})
-_CHAT_ROLES: Final = _CHAT_SPEAKERS | {"ai", "model", "system", "developer", "tool"}
+_SENDER: Final = frozenset(WRITER) - {"who"}
+"""`who` beside `content` is how mnemesh itself lists a memory."""
+_DISCORD_PACKAGE: Final = frozenset({"id", "timestamp", "contents"})
+"""Discord's data package has only its owner's messages, so they name no sender."""
 EXPORTED: Final = frozenset(
     {
         *("content", "project", "type", "tags", "who", "importance", "pinned", "scope"),
@@ -164,7 +166,7 @@ class _Record:
     def piece(self) -> Piece:
         is_single = self._shape is not Shape.PROPERTIES
         name = text_field(self._keys) if is_single else None
-        is_of_chat = self._is_of_chat_with_assistant()
+        may_be_chat = is_single and name != "memory" and self._has_columns_of_chat()
         text = self._text(name) if name else ""
         has_speaker = "content" not in self._given and not self._given.isdisjoint(SPEAKER)
         is_message = self._shape is Shape.MESSAGE or (
@@ -191,21 +193,23 @@ class _Record:
         whole = self._with_title(text) if self._shape is not Shape.MESSAGE else None
         if name in VAGUE and text and self._shape is not Shape.MESSAGE and (facts := self._facts()):
             whole = f"{whole or text}\n\n{facts}"
-        is_personal = is_message and is_of_chat
         piece = Piece(
             self._at,
             text,
             fields=fields,
             is_message=is_message,
-            is_personal=is_personal,
+            is_personal=is_message or may_be_chat,
             whole=whole,
         )
         return replace(piece, key=f"row {row_id}", earlier_id=row_id) if row_id else piece
 
-    def _is_of_chat_with_assistant(self) -> bool:
-        speakers = {str(self._value(each)).casefold() for each in SPEAKER}
-        role = str(self._value("role")).casefold()
-        return role in _CHAT_ROLES or not speakers.isdisjoint(_CHAT_SPEAKERS)
+    def _has_columns_of_chat(self) -> bool:
+        """Whether it looks like a line of a chat log, although it is not stored as a turn."""
+        if self._given >= _DISCORD_PACKAGE:
+            return True
+        has_sender = not self._given.isdisjoint(_SENDER)
+        has_time = not self._given.isdisjoint(TIME)
+        return has_sender and has_time and self._given.isdisjoint(TITLE)
 
     def _facts(self) -> str:
         """The short values that set no field, a line each, so that recall finds them."""

@@ -43,8 +43,8 @@ def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
         is_from_program = each.get("subtype") or each.get("bot_id")
         messages.append(Extracted(fields, None if is_from_program else each))
     is_closed = channel.name in _private_channels(channel.parent / "groups.json")
-    is_personal = is_closed or _DIRECT.fullmatch(channel.name) is not None
-    yield from turns(messages, file, f"slack:{channel.name}", channel.name, is_personal=is_personal)
+    is_of_team = not is_closed and _DIRECT.fullmatch(channel.name) is None
+    yield from turns(messages, file, f"slack:{channel.name}", channel.name, is_of_team=is_of_team)
 
 
 @lru_cache(maxsize=4)

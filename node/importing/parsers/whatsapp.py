@@ -173,7 +173,7 @@ def read_messages(text: str, file: SourceFile) -> Iterator[ReadResult]:
             found = turn({"who": who, "text": said, "time": time}, at, file)
             if isinstance(found, Piece) and other is not None and other != time:
                 found = replace(found, other_times=(iso(other.astimezone()),))
-            yield replace(found, is_personal=True) if isinstance(found, Piece) else found
+            yield found
 
 
 def _without_added(text: str) -> str:

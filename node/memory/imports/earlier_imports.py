@@ -113,11 +113,20 @@ async def find_earlier(context: IndexContext, drafts: Sequence[Draft]) -> dict[i
     for at, draft in enumerate(drafts):
         free = [row for row in rows_of(draft, draft.previous_source_ids) if row.id not in taken]
         free = [row for row in free if _names_a_file(row) or _has_text_of(draft, row)]
+        same_id = [row for row in rows_of(draft, [draft.source_id or ""]) if row.id not in taken]
+        free += [row for row in same_id if _differs_in_visibility(row, draft)]
         if free and at not in found:
             found[at] = free[0]
             taken.add(free[0].id)
     _follow_texts(drafts, found)
     return found
+
+
+def _differs_in_visibility(row: Imported, draft: Draft) -> bool:
+    """Whether a record of a file, with an id of its own, has only got another visibility."""
+    if not draft.previous_source_ids or draft.exported is not None:
+        return False
+    return row.key == key_of(replace(draft, visibility=row.key.visibility))
 
 
 def _names_a_file(row: Imported) -> bool:

@@ -125,3 +125,23 @@ async def test_a_later_import_dates_a_note_and_a_sync_deletes_an_emptied_one(
     assert dated["id"] == undated["id"]
     assert dated["created_at"] < undated["created_at"]
     assert str(dated["created_at"].date()) == "2024-03-05"
+
+
+@pytest.mark.parametrize(
+    "table",
+    [
+        "ID,Timestamp,Contents,Attachments\n1,2024-01-05 10:00:00,my password is Hunter2024!,",
+        "timestamp,sender,message\n2024-01-05 10:00,Ann,my password is Hunter2024!",
+        "source_id,sender,message\n7,Ann,my password is Hunter2024!",
+    ],
+)
+async def test_a_chat_that_was_imported_as_global_is_hidden_and_not_stored_twice(
+    served: Edge, tmp_path: Path, table: str
+) -> None:
+    folder = write(tmp_path, {"messages.csv": table})
+    await done(served, "import", folder, "--share", "--no-scrub")
+    (before,) = await stored(served)
+    await done(served, "import", folder)
+    (now,) = await stored(served)
+    assert (now["id"], now["visibility"]) == (before["id"], "private")
+    assert now["content"] == "my password is [redacted]"

@@ -241,8 +241,9 @@ async def test_the_log_of_recalls_has_no_secret(edge):
 
 @pytest.mark.parametrize("options", [(), ("--type", "note")])
 async def test_an_imported_chat_of_a_team_is_scrubbed_but_shared(served, tmp_path, options):
-    file = tmp_path / "standup.chat"
-    file.write_text(f"[2026-08-01 12:00] ann: {TOLD}\n")
+    file = tmp_path / "standup.json"
+    messages = [{"author": {"name": "Ann"}, "content": TOLD}]
+    file.write_text(json.dumps({"channel": {"type": "GuildTextChat"}, "messages": messages}))
     assert "removed: credentials" in (await run(served, "import", str(file), *options)).output
     assert [(row["content"], row["visibility"]) for row in await stored(served)] == [
         (KEPT, "global")

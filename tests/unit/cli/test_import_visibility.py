@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.folders import write
 from tests.support.import_files import Read, in_a_folder_in_utc
 
 __all__ = ["in_a_folder_in_utc"]
@@ -78,3 +79,53 @@ def test_only_the_open_channels_of_slack_are_shared(channel, visibility):
     Path("groups.json").write_text(json.dumps([{"id": "G1", "name": "board"}]))
     Path(channel).mkdir()
     assert visibilities(f"{channel}/2024-01-05.json", SLACK) == {visibility}
+
+
+LOGS = {
+    "messages.json": '[{"ID": 1, "Timestamp": "2024-01-05 10:00:00", "Contents": "When?"}]',
+    "messages.csv": "ID,Timestamp,Contents,Attachments\n1,2024-01-05 10:00:00+00:00,When?,\n",
+    "chat.csv": "timestamp,sender,message\n2024-01-05 10:00,Ann,When?\n",
+    "channel.csv": "AuthorID,Author,Date,Content\n1,Ann,2024-01-05 10:00,When?\n",
+    "chat.json": '[{"sender": "Ann", "text": "When?"}]',
+    "room.json": '{"messages": [{"sender": "Ann", "text": "When?"}]}',
+    "thread.json": json.dumps(discord("GuildPrivateThread")),
+    "log.chat": "[2024-01-05 10:00] ann: When?\n",
+}
+
+
+@pytest.mark.parametrize("name", LOGS)
+def test_a_chat_that_is_not_known_to_be_a_teams_is_private_and_scrubbed(name):
+    read = Read(name, LOGS[name])
+    assert (read.field("visibility"), read.field("scrub")) == (["private"], [True])
+    assert Read(name, share=True).field("visibility") == ["global"]
+
+
+@pytest.mark.parametrize(
+    "record",
+    [
+        {"text": "Opens at nine", "date": TIME},
+        {"content": "Opens at nine", "who": "Ann", "created_at": TIME},
+        {"title": "Hours", "content": "Opens at nine", "author": "Ann", "date": TIME},
+    ],
+)
+def test_a_record_that_is_no_message_has_the_default_visibility(record):
+    assert visibilities("facts.json", [record]) == {None}
+
+
+@pytest.mark.parametrize(
+    ("signs", "visibility"),
+    [
+        (("conversations.json", "user.json"), "private"),
+        (("conversations.json", "users.json"), "private"),
+        (("Messages/index.json", "Account/user.json"), "private"),
+        (("users.json", "channels.json"), None),
+    ],
+)
+def test_every_file_in_a_persons_export_is_private_and_scrubbed(signs, visibility):
+    write(Path("export"), dict.fromkeys(signs, "[]"))
+    files = {"feedback.json": '[{"content": "Wrong dose"}]', "uploads/letter.md": "Dear Ann"}
+    write(Path("export"), files)
+    for name in ("export", "export/uploads", "export/feedback.json"):
+        read = Read(name)
+        assert set(read.field("visibility")) == {visibility}
+        assert set(read.field("scrub")) == {visibility and True}

@@ -105,6 +105,8 @@ class Findings:
     """`orders_in_folder`, which lists each folder at most once in an import."""
     is_in_export: Callable[[Path], bool] = field(default_factory=lambda: cache(is_in_export))
     """`is_in_export`, likewise."""
+    private: set[str] = field(default_factory=set)
+    """The trails of the notes whose front matter makes them private."""
 
     def note(self, text: str, place: str, count: int = 1) -> None:
         add_note(self.notes, text, place, count, MAX_NOTES)
@@ -228,6 +230,8 @@ class _Reading:
         file.note_missing_side(file.sides)
         for text, (at, count) in file.notes.items():
             self.findings.note(text, f"{name}{at}", count)
+        if file.is_private and origin.trail:
+            self.findings.private |= {origin.trail, origin.earlier_trail}
         if is_complete:
             self.findings.complete.add(origin.trail)
         if is_empty:

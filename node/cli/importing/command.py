@@ -18,6 +18,7 @@ from node.cli.command_help import Command
 from node.cli.importing.arguments import ImportArguments
 from node.cli.importing.check import check_import
 from node.cli.importing.checkpoints import ProgressFile
+from node.cli.importing.private_notes import hide_earlier_sections
 from node.cli.importing.report import (
     imported_line,
     json_report,
@@ -185,6 +186,8 @@ def import_files(
         print_report(counts, summary, source_paths.findings, has_sources=source_paths.any_exists())
     warn_of_retention(summary)
     try:
+        if node is not None and not given.dry_run:
+            _hide_earlier_sections(node, given, source_paths)
         if node is not None and confirmed is not None:
             _delete_stale(node, given, source_paths, confirmed, report)
     finally:
@@ -245,6 +248,14 @@ def _prepare_progress(
     if given.restart or given.sync:
         progress.delete()
     return progress
+
+
+def _hide_earlier_sections(node: Node, given: ImportArguments, sources: SourcePaths) -> None:
+    """Only warns if the credential may store memories, but not read or change them."""
+    owner = given.owner_fields()
+    hide = partial(hide_earlier_sections, node, owner, sources.findings.private)
+    if unless_refused(hide) is None:
+        click.echo("could not hide any sections that were removed from private notes", err=True)
 
 
 def _delete_stale(

@@ -55,6 +55,7 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         yield from signal.read(text, file)
         return
     front = read_front_matter(text, file)
+    file.is_private = front.fields.get("visibility") == "private"
     if front.error is not None:
         yield Fault(":1", front.error)
     if front.is_refused:

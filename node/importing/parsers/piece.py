@@ -93,6 +93,7 @@ class SourceFile:
     projects: Collection[str] = ()  # names and ids of the node's projects
     share: bool = False  # from `--share`
     has_several_users: bool = False  # so each conversation must stay with its own user
+    is_private: bool = False  # as a whole, by its front matter
     notes: dict[str, tuple[str, int]] = field(default_factory=dict)  # first location and count
     sides: Sides = field(default_factory=Sides)  # of a file that is one long chat
 

@@ -127,6 +127,24 @@ async def test_a_later_import_dates_a_note_and_a_sync_deletes_an_emptied_one(
     assert str(dated["created_at"].date()) == "2024-03-05"
 
 
+async def test_marking_a_note_private_also_hides_its_former_sections(
+    served: Edge, tmp_path: Path
+) -> None:
+    files = {"a.md": "# A\nkept\n# B\nrenamed\n# C\nremoved", "b.md": "other"}
+    await done(served, "import", write(tmp_path, files))
+    write(tmp_path, {"a.md": "---\nvisibility: private\n---\n# A\nkept\n# D\nrenamed"})
+    await done(served, "import", str(tmp_path))
+    rows = await stored(served)
+    assert [row["content"].split()[-1] for row in rows if row["visibility"] == "global"] == [
+        "other"
+    ]
+
+    (kept,) = (row["id"].hex() for row in rows if row["content"].endswith("kept"))
+    await done(served, "modify", kept, "--visibility", "global")
+    await done(served, "import", str(tmp_path))
+    assert [row["visibility"] for row in await stored(served)].count("global") == 2
+
+
 @pytest.mark.parametrize(
     "table",
     [

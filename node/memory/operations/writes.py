@@ -757,9 +757,9 @@ async def _new_text(
     """The `content` of a change, scrubbed on request or if the memory is a turn."""
     if given.content is None or given.scrub is False:
         return given.content
-    if given.scrub:
-        scrubbed: str = await call.services.scrubbing.fields(place_of(agent), given.content)
-        return scrubbed
+    as_note: str = await call.services.scrubbing.fields(place_of(agent), given.content)
+    if given.scrub or as_note == given.content:
+        return as_note
     rows = await call.services.db.read_committed(memories.by_ids, [memory_id])
     turn = next((row for row in rows if TURN in (row.type, row.source_type, given.type)), None)
     if turn is None or not agent.owns(turn):

@@ -60,7 +60,7 @@ _ARMOURED = (
 _KEY_LINE = r"[A-Za-z0-9+/]{16,}+=*"
 KEY_GAP_CHARS = 200
 """How far a line of a private key may be from the one before, as in a log or a program."""
-_LOGIN = r"\w+ login(?: \S+)?(?: -\S+(?: [^\s-]\S*)?){0,6}?"
+_LOGIN = r"\w+ +login(?: +\S+)?(?: +-[^\n|;]{0,200}?)?"
 """As in `docker login HOST -u NAME`, and unlike in "after the login run mkdir"."""
 _IN_CONTEXT = {
     "hook": r"(?:hooks\.slack\.com/[a-z]{1,12}|discord(?:app)?\.com/api/webhooks"
@@ -100,10 +100,9 @@ _NOT_SECRET = (
 """What stands before a random text that is a hash, an id, a public key or a link."""
 _PUBLIC = (
     r"(?:sha|Qm|AAAA|pk_|0x).*"  # hashes and public keys
-    r"|(?:[a-z0-9-]+\.)+[a-z]{2,6}/.*"  # a link without its scheme
+    r"|[a-z0-9.-]+\.[a-z]{2,6}/(?:[\w/]{0,40}/)?(?:d|folders|playlist)/.*"  # links to documents
     r"|[13][1-9A-HJ-NP-Za-km-z]{32,33}"  # a Bitcoin address
-    r"|(?:toolu|call|msg|req|chatcmpl|run|asst|thread|file|price|prod|sub|evt|txn|seti|pi|cs_live"
-    r"|cs_test)[_-][A-Za-z0-9]+"  # the ids of model providers and of Stripe
+    r"|(?:toolu_|call_|msg_|req_|chatcmpl-|price_|evt_|cs_live_|cs_test_)[A-Za-z0-9]+"  # ids
 )
 """Texts that are random, but not secret."""
 
@@ -113,8 +112,6 @@ _PASSWORD = frozenset(
     {"password", "passwd", "passphrase", "passcode", "pass", "pwd", "pw", "psk", "passe"}
 )
 _TOKEN = frozenset({"token", "secret", "credential", "credentials", "creds", "apikey", "pat"})
-_EVERYDAY_NAMES = ("token", "credential", "credentials", "pat")
-"""These also stand before ordinary words: a parser's token, a nurse's credentials, a first name."""
 _WEAK = frozenset(
     {"key", "keys", "auth", "sig", "tokens", "secrets", "sessionid", "phpsessid", "jsessionid"}
     | {"session", "salt", "cookie"}
@@ -167,9 +164,9 @@ _CODE = (
     r"\$[{(]?[A-Za-z_]*[A-Z_]\d?\b.*|\$[{(].*|\$[a-z_]+|[<{\[(].*|%[(\w]\w*[%)].*|%s|[*x•.]+"
     r"|[-=>|&!*]{1,2}[A-Za-z_.-]*|[A-Za-z_][\w.:]*[(\[].*|[A-Za-z_]\w*(?:(?:\.|::|->)[A-Za-z_]+)+"
     r"|[A-Z][a-z]+<.*|(?i:none|null|nil|undefined|true|false|yes|no|str|string|bytes|bool|boolean"
-    r"|int|text|any|await|new|required|optional|your[_ -].*)|[$€£]\d{1,4}(?:[.,]\d\d\d?)*"
+    r"|int|text|any|await|new|required|optional|your[_ -].*)"
 )
-"""Values that are code, placeholders or prices."""
+"""Values that are code or placeholders."""
 _PREDICATE = (
     r"\w+(?:ed|ing|ble|ly|al|ive|ous|ent|ory|ary)|(?:in)?(?:correct|valid|secure)|wrong|right|weak"
     r"|strong|empty|blank|set|unset|fine|ok|okay|good|bad|short|long|old|same|secret|safe|there"
@@ -210,13 +207,19 @@ _IS = (
     r"|теперь|будет|був|це|είναι|היא|هي|هو"
 )
 _NEW_CLAUSE = r"(?i)[,，、]|\s(?:and|but|und|aber|et|mais|y|pero|e|ma|mas|en|maar|i|a|ale|и|а|но)\s"
-_OTHER_LABEL = (
-    r"(?i)(?:\b(?:user|login|name|e-?mail|account|ticket|order|case|reference|invoice|id|usu[aá]rio"
-    r"|utente|utilisateur|identifiant|compte|cuenta|conta|pedido|commande|ordine|benutzer|konto"
-    r"|n[uú]m[eé]ro|логин|логін|номер|заказ\w{0,2}|имя|παραγγελ\w+|用户名|账号|订单号)"
-    r"|name|naam|number|nummer)\W{0,3}(?:(?:is|ist|es|est|é|è|to|是)\W{0,3})?\Z"
+_LABELLED = r"\W{0,3}(?:(?:is|ist|es|est|é|è|to|是)\W{0,3})?\Z"
+_NUMBER_LABEL = (
+    r"(?i)(?:\b(?:ticket|case|reference|invoice|pedido|commande|ordine|n[uú]m[eé]ro|номер"
+    rf"|παραγγελ\w+|订单号)|number|nummer){_LABELLED}"
 )
-"""What stands before a value that is said to be something else, as in "my username is …"."""
+"""What stands before the number of a request, as in "the password reset ticket is …"."""
+_ACCOUNT_LABEL = (
+    r"(?i)(?:\b(?:user|login|e-?mail|account|order|id|usu[aá]rio|utente|utilisateur|identifiant"
+    rf"|compte|cuenta|conta|benutzer|konto|логин|логін|заказ|имя|用户名|账号)|name|naam){_LABELLED}"
+)
+"""In a clause of its own, this too stands before something else: "…, and my username is …"."""
+_BARE_NAME = r"(?i)[@#]|\d+%|(?:order|ticket|case|invoice|ref|issue|room|apt)#|[a-z]+\d\d?[a-z]*!"
+"""A handle, a number or an exclamation, as in `@Ann92b`, `Order#A123` and `Windows11!`."""
 _OWNER = r"(?i)\b(?:my|your|our|his|her|their|the|new|old) (?:\w+ )?\Z"
 """What stands before "password" in a sentence, and seldom in code."""
 _MARK = r":(?!\d\d\b)|：|\s[-–—=]\s|->|→"
@@ -232,7 +235,7 @@ _LINK_BACK = (
 """What leads from a password to its name, as in "… ist das Passwort"."""
 _SENTENCE_END = r"[.?;](?:\s|\Z)|[。！？；]|(?<![:：\s])[ \t\r]*\n"
 _TERM = (
-    r"(?i:[bs]crypt|argon2\w*|oauth2?|(?:utf|sha|aes|base|md)-?\d+|[a-z]+-?\d+(?:\.\d+)+|\d+-?[a-z]{1,8})"
+    r"(?i:[bs]crypt|argon2\w*|oauth2?|(?:utf|sha|aes|base|md)-?\d+|[a-z]+-?\d+(?:\.\d+)+|\d+-?[a-z]{1,8}!?)"
     r"|.*(?:[_/\\(\[{]|\w\.\w).*"
 )
 """Algorithms, versions, amounts, identifiers and addresses, which stand near the word too."""
@@ -268,10 +271,10 @@ def replaced(text: str, spans: list[Span], mark: str) -> str:
 
 def _is_bare_password(text: str) -> bool:
     """Whether a whole message is one, as the answer to "Please enter your password" is."""
-    if not re.fullmatch(r"[A-Za-z\d!@#$%^&*?+-]{8,40}\s*", text):
+    if not re.fullmatch(r"[A-Za-z\d!@#$%^&*?]{8,40}\s*", text) or re.match(_BARE_NAME, text):
         return False
-    kinds = ("[a-z]", "[A-Z]", r"\d", "[!@#$%^&*]")
-    return all(re.search(kind, text) for kind in kinds) and _is_strong_password(text.strip())
+    has_both_cases = text not in (text.lower(), text.upper())
+    return has_both_cases and _has_digit_and_symbol(text) and _is_strong_password(text.strip())
 
 
 def _private_keys(text: str) -> Iterator[Span]:
@@ -446,12 +449,13 @@ def _near_word(text: str, word: str, start: int) -> list[Span]:
     is_prose = not is_english or re.search(_OWNER, text[max(start - 30, 0) : start])
     if not (is_certain and is_prose):
         return linked
-    return [
-        *linked,
-        *([] if linked or is_english else _unlinked(text, first, start)),
-        *_unlinked(text, end, last),
-        *_on_next_line(text, last),
-    ]
+    if not (linked or is_english):
+        linked = [*_unlinked(text, first, start), *_unlinked(text, end, last)]
+    for value_start, value_end in (*_unlinked(text, end, last), *_on_next_line(text, last)):
+        is_announced = text[end:value_start].strip() in ("", "is (")
+        if is_announced or _has_digit_and_symbol(text[value_start:value_end]):
+            linked.append((value_start, value_end))
+    return linked
 
 
 def _linked_after(text: str, end: int, last: int, *, is_certain: bool) -> Iterator[Span]:
@@ -497,7 +501,7 @@ def _unlinked(text: str, first: int, last: int) -> Iterator[Span]:
 
 def _on_next_line(text: str, sentence_end: int) -> Iterator[Span]:
     """A password that has the line below its sentence to itself."""
-    line = re.compile(r"\.?[ \t\r]*\n\s{0,8}(\S{6,64})[ \t\r]*(?:\n|\Z)").match(text, sentence_end)
+    line = re.compile(r"[ \t\r]*\n\s{0,8}(\S{6,64})[ \t\r]*(?:\n|\Z)").match(text, sentence_end)
     if line and _is_strong_password(line[1]):
         yield line.span(1)
 
@@ -507,16 +511,23 @@ def _is_something_else(between: str, value: str) -> bool:
 
     In "the password of my account is …", the label only says whose password it is.
     """
-    if re.search(r"[!$%^&*]", value) or not re.search(_OTHER_LABEL, between):
+    *earlier, clause = re.split(_NEW_CLAUSE, between)
+    if re.search(r"[!$%^&*]", value) or re.search(rf"(?i)\s(?:{_OF})\s", clause):
         return False
-    last_clause = re.split(_NEW_CLAUSE, between)[-1]
-    return not re.search(rf"(?i)\s(?:{_OF})\s", last_clause)
+    is_own_clause = bool(earlier) and " " in clause.strip()  # unlike in "password and login: …"
+    is_account = is_own_clause and re.search(_ACCOUNT_LABEL, clause) is not None
+    return is_account or re.search(_NUMBER_LABEL, clause) is not None
+
+
+def _has_digit_and_symbol(value: str) -> bool:
+    """Unlike the names of products, classes and users, such as `Office365` and `Fritz!Box`."""
+    return bool(re.search(r"\d", value) and re.search(r".[!@#$%^&*]", value))
 
 
 def _is_strong_password(value: str) -> bool:
     has_both_cases = not (value.islower() or value.isupper() or value.isdigit())
     has_sign = re.search(r"[!@#$%^&*]", value) is not None
-    is_name = re.fullmatch(r"[A-Za-z]+-?\d{1,2}!*|[A-Za-z]*#\d+", value)  # `Windows11`, `PR#482`
+    is_name = re.fullmatch(r"[A-Za-z]+\d{1,2}|[A-Za-z]*#\d+", value)  # `Windows11`, `PR#482`
     return (has_both_cases or has_sign) and not is_name and _looks_like_password(value)
 
 
@@ -610,7 +621,8 @@ def _value_after(text: str, start: int, end: int, kind: str) -> Span | None:
             after = found["value"][len(value) :]
             is_argument = after.startswith((",", ")", ":")) or (after == ";" and " = " in found[0])
             is_set = (found["sign"] != ":" or is_last) and not (is_argument or "self." in name)
-            is_secret = _is_assigned_secret(name, value, kind, is_set=is_set)
+            is_prose = found["sign"] == ":" and _is_everyday_phrase(name, value)
+            is_secret = not is_prose and _is_assigned_secret(name, value, kind, is_set=is_set)
         if is_secret:
             return span
         if found["sign"] and found["quote"]:
@@ -632,6 +644,12 @@ def _value_after(text: str, start: int, end: int, kind: str) -> Span | None:
     return None
 
 
+def _is_everyday_phrase(name: str, value: str) -> bool:
+    """As a parser's token, a nurse's credentials, or what someone called Pat has said."""
+    is_words = re.fullmatch(r"[A-Za-z][a-z]*|same-origin|\D* \D*", value.strip("\\\"'`"))
+    return name.lower() in ("token", "credential", "credentials", "pat") and is_words is not None
+
+
 def _is_assigned_secret(name: str, value: str, kind: str, *, is_set: bool) -> bool:
     """Whether the value of a setting is a secret, and neither code nor prose."""
     bare = value.strip("\\\"'`")
@@ -650,7 +668,8 @@ def _is_assigned_secret(name: str, value: str, kind: str, *, is_set: bool) -> bo
         return len(bare) >= 16 and name != "PASS" and _looks_random(bare) and not is_hash
     is_phrase = " " in bare
     repeats_name = re.search(r"(?i)pass(?:word|wd)|pwd|token|secret|key", bare)
-    if repeats_name and (is_phrase or not re.search(r"\d", bare)):
+    is_message = is_phrase and re.search(r"(?i)\bpassword\b", bare)
+    if is_message or (repeats_name and not re.search(r"\d", bare)):
         return (
             bare != value
             and kind == "password"
@@ -658,12 +677,9 @@ def _is_assigned_secret(name: str, value: str, kind: str, *, is_set: bool) -> bo
             and not is_phrase
         )
     if kind == "token":
-        is_plain = is_phrase or re.fullmatch(r"[A-Za-z][a-z]*(?:-[a-z]+)?", bare)
-        if is_plain and name.lower() in _EVERYDAY_NAMES:
-            return False
         is_long = len(bare) >= (8 if bare != value or name.isupper() else 24)
         return (is_long and not bare.isdigit()) or (len(bare) >= 8 and _looks_random(bare))
-    is_amount = re.search(r"pass(?![a-z])", name) and re.fullmatch(r"\d{1,3}", value)
+    is_amount = re.search(r"pass(?![a-z])|PW", name) and re.fullmatch(r"[$€£]\d+|\d{1,3}", value)
     if is_amount or re.fullmatch(_STATE, value):  # as in `annual_pass = 100`
         return False
     is_word = bare == value and re.fullmatch(r"[^\W\d]+(?:-[^\W\d]+)*", bare)

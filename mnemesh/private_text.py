@@ -28,7 +28,7 @@ _BEFORE_MENTION = (
     r"""(?i)(?:[=\[{"'“‘„«]|= |\b(?:tags?|elements?|balise|etiqueta|marcador|тег\w{0,3}) )\Z"""
 )
 _AFTER_MENTION = (
-    r"""(?i)[.,;)\]}?"'”’“»*。，？](?![^\W_])|:\d|-\w|\s?(?:标签|標籤|タグ|태그)"""
+    r"""(?i)[.,;:)\]}?"'”’“»*。，？](?![^\W_])|:\d|-\w|\s?(?:标签|標籤|タグ|태그)"""
     r"|\s(?:tag|element|marker|placeholder|block|section|syntax|feature)s?\b"
 )
 _BEFORE_NOUN = (
@@ -36,20 +36,18 @@ _BEFORE_NOUN = (
     r"|prints?|says?|type|write|see|why|what|when|if|that) \Z"
 )
 _AFTER_NOUN = (
-    r"(?i)\s*\Z| *\r?\n|:| (?:and|or|but|so|on|in|at|to|for|with|from|by|as|is|was|are|not the"
+    r"(?i)\s*\Z| *\r?\n| (?:and|or|but|so|on|in|at|to|for|with|from|by|as|is|was|are|not the"
     r"|not a|instead|around|before|after|when|if|here|there|everywhere|works?|means?|do|does|hides?"
-    r"|shows?)\b"
+    r"|shows?|shown|printed|displayed|logged|appears?|ignored)\b"
 )
-_BEFORE_SUBJECT = r"(?i)\b(?:why|what|when|where|how) (?:is|was|does|did|would|can|should) \Z"
-"""The tag is what a question asks about."""
-_ANNOUNCES = r"(?i)\b(?:is|was|are) \Z"
-"""If the tag then ends its line, the next line has what was announced."""
+_ANNOUNCES = r"(?i)\b(?:is|was|are|this|it|following|part) \Z"
+"""If a colon or a line break then follows the tag, the announced text comes next."""
 _BEFORE_SENTENCE = r"(?:\A[\s>*#-]*|[.!?。！？]\s*)\Z"
 _SENTENCE_END = r"(?<!\b[A-Z][a-z])(?=[.!?](?:\s|\Z))|(?=[\n。！？])|\Z"
 _LINE_OF_LOG = (
-    r"(?i)\d\d:\d\d:\d\d|\w\[\d+\]:|\A\W*\w*(?:error|exception|warn|warning|fatal|fault|debug)[]:]"
+    r"(?i)\d\d:\d\d:\d\d|\w\[\d+\]:|\A\W*\w*(?:error|exception|warn|warning|fatal|fault)[]:] \Z"
 )
-"""A time, a process with its id, or a level."""
+"""A time, a process with its id, or a level just before the tag."""
 NEAR_CHARS = 200
 """How far back a tag's line is read."""
 
@@ -60,8 +58,10 @@ def private_spans(text: str) -> list[Span]:
         return []
     spans = []
     unclosed: list[re.Match[str]] = []
-    for tag in re.finditer(TAG, text):
-        if _is_named(text, tag) or _is_class(text, tag):
+    tags = [*re.finditer(TAG, text)]
+    is_closed = any(tag["slash"] for tag in tags)
+    for tag in tags:
+        if _is_named(text, tag) or _is_class(text, tag, is_closed=is_closed):
             continue
         if not tag["slash"]:
             unclosed.append(tag)
@@ -90,15 +90,19 @@ def _is_named(text: str, tag: re.Match[str]) -> bool:
     return is_called_a_tag or (before[-1:] + after[:1] in _QUOTES and not opens_quotation)
 
 
-def _is_class(text: str, tag: re.Match[str]) -> bool:
-    """Whether a tag names a class, as in `List<Private>` and `<Private><Dashboard/></Private>`."""
+def _is_class(text: str, tag: re.Match[str], *, is_closed: bool) -> bool:
+    """Whether a tag names a class, as in `List<Private>` and `<Private><Dashboard/></Private>`.
+
+    `is_closed`: the text has a closing tag.
+    """
     if not tag[0].startswith("<Private"):
         return False
-    before = text[max(tag.start() - 1, 0) : tag.start()]
+    before = text[max(tag.start() - NEAR_CHARS, 0) : tag.start()]
     after = text[tag.end() : tag.end() + NEAR_CHARS]
-    is_type_argument = before.isalnum() and re.match(r"[ (;,.>\[)]|\Z", after) is not None
-    has_children = re.match(r"\s*(?:<\w|\{)", after) is not None
-    return (is_type_argument and "</Private>" not in after) or has_children or tag[0].endswith("/>")
+    follows_type = re.search(r"\b[A-Z][A-Za-z]*\Z", before) is not None
+    is_type_argument = follows_type and re.match(r"[ (;,.>\[)]|\Z", after) is not None
+    has_children = re.match(r"\s*(?:<[A-Z]|\{\s*[\w.]+\s*\})", after) is not None
+    return (is_type_argument and not is_closed) or has_children or tag[0].endswith("/>")
 
 
 def _hidden_by(text: str, unclosed: list[re.Match[str]]) -> Iterator[Span]:
@@ -141,9 +145,9 @@ def _is_mention(line: str, after: str) -> bool:
     is_in_log = re.search(_LINE_OF_LOG, line) and not re.search(r"[.!?] \Z", line)
     is_indented_value = re.fullmatch(r"\s+[\w .-]+: ", line)
     word = line[-16:]
-    is_announced = re.search(_ANNOUNCES, word) and _ends_line(after) and ": " not in line
-    is_noun = re.search(_BEFORE_SUBJECT, word) or (
-        re.search(_BEFORE_NOUN, word) and re.match(_AFTER_NOUN, after) and not is_announced
-    )
+    is_noun = re.search(_BEFORE_NOUN, word) and re.match(_AFTER_NOUN, after)
     has_sign = re.search(_BEFORE_MENTION, word) or re.match(_AFTER_MENTION, after)
-    return bool(is_in_code or is_in_log or is_indented_value or is_noun or has_sign)
+    is_before_more = _ends_line(after) or after.startswith(": ")
+    is_announced = is_before_more and re.search(_ANNOUNCES, word) and ": " not in line
+    is_in_prose = (is_noun or has_sign) and not is_announced
+    return bool(is_in_code or is_in_log or is_indented_value or is_in_prose)

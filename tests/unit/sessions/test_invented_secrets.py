@@ -91,6 +91,8 @@ SENTENCES: Final = (
     *("Пароль от тестовой базы:\n{}", "The password Ann gave me yesterday is {}"),
     *("here is my password\n{}", "my password is ({})", "The password of my account is {}"),
     *("I forgot my login, and the password for that user is {}", "I set my password, it is {}"),
+    *("Password (email): {}", "Passwort E-Mail: {}", "Mein Passwort fürs Konto ist {}"),
+    *("La password dell'account è {}", "docker login -u ann registry.example.org -p {}"),
 )
 LOG_LINES: Final = (
     "commit {sha} Merge pull request #{n} from acme/fix-token-refresh",
@@ -221,6 +223,12 @@ def test_a_password_is_found_in_any_language_and_order(place: str, password: str
         ("Hasło do bazy to {}", "83920174"),
         ("数据库密码为{}，请保密", "hunter2"),
         ("{} ist das Passwort", "hunter2"),
+        ("wifi password: {}", '"Hockey Mom 2019"'),
+        ("credentials: {}", '"admin Sunfl0wer88"'),
+        ("TOKEN={}", "mylongvalue"),
+        ("token = {}", '"correct horse battery"'),
+        ("Password and username: {} / ann", "Sunfl0wer88"),
+        ("password: {}", "$1234"),
     ],
 )
 def test_a_plain_password_is_found_where_the_sentence_points(place: str, password: str) -> None:
@@ -256,6 +264,9 @@ def test_a_plain_password_is_found_where_the_sentence_points(place: str, passwor
         "Ich habe mein Passwort vergessen, Hilfe!",
         "1. **Password Hashing**: use a slow hash.\n2. **Check your password manager**",
         "I forgot my password\nThanks!",
+        "I changed my password in Office365 on my iPhone15Pro, behind a Fritz!Box",
+        "The password check lives in AuthV2Service",
+        "Reset my password please\nAnnaBerg1992",
         "user.password = hashed",
         '{"password": "Password must be at least 8 characters"}',
     ],
@@ -284,6 +295,8 @@ def test_talk_about_passwords_stays(text: str) -> None:
         "My key starts with -----BEGIN OPENSSH PRIVATE KEY----- but the server wants RSA. Why?",
         "Include the `-----BEGIN PRIVATE KEY-----` and `-----END PRIVATE KEY-----` lines.",
         "Windows11!",
+        "@AnnaBerg92",
+        "Order#A12345b",
         '{"@context":"http://example.org","value":"1,148","address":{"@type":"Place"}}',
     ],
 )

@@ -32,8 +32,7 @@ def write_file(path: Path, data: bytes, *, like: os.stat_result | None = None) -
     try:
         with os.fdopen(handle, "wb") as file:
             if like is not None:
-                os.fchown(handle, like.st_uid, like.st_gid)
-                os.fchmod(handle, stat.S_IMODE(like.st_mode))
+                _copy_access(handle, like)
             file.write(data)
             file.flush()
             disk.sync(file.fileno())
@@ -42,6 +41,18 @@ def write_file(path: Path, data: bytes, *, like: os.stat_result | None = None) -
         temporary.unlink(missing_ok=True)
         raise
     sync_folder(path.parent)
+
+
+def _copy_access(handle: int, like: os.stat_result) -> None:
+    """Only root can give a file away. A file that ends up in another group is closed to it."""
+    mode = stat.S_IMODE(like.st_mode)
+    if os.geteuid() == 0:
+        os.fchown(handle, like.st_uid, like.st_gid)
+    elif like.st_gid in (os.getegid(), *os.getgroups()):
+        os.fchown(handle, -1, like.st_gid)
+    else:
+        mode &= ~stat.S_IRWXG
+    os.fchmod(handle, mode)
 
 
 def sync_folder(folder: Path) -> None:

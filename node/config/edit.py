@@ -74,7 +74,7 @@ def prepare_edit(
 ) -> Callable[[], None]:
     """Check that `edit_file` is possible; the result then does it. Both raise Conflict.
 
-    The file keeps its owner, group and mode.
+    The file keeps its owner, group and mode, as far as this user can set them.
     """
     target = path.resolve()
     content = edited(target, values, removed)

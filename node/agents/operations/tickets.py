@@ -193,9 +193,9 @@ async def configure_gossip(call: Call, given: GossipInput) -> GossipIdentity:
             save = prepare_edit(services.workspace.root / "agent.yaml", values)
             if "listen" in changes:
                 await _listen(call, changes["listen"])
+            save()
             mesh.replica.settings = new
             services.reloader.current = services.reloader.current.model_copy(update={"gossip": new})
-            save()
             await mesh.roster_exchange.publish()
     return GossipIdentity(
         roster_exchange.own_name(mesh.replica), [*own_addresses(new, mesh.links.bound)]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from pathlib import Path
 
 import pytest
@@ -91,6 +92,18 @@ def test_a_file_keeps_its_mode_and_line_ends(tmp_path: Path) -> None:
     edit_file(file, {"gossip.kappa": 5})
     assert file.read_bytes() == b"version: 1\r\n\r\ngossip:\r\n  kappa: 5\r\n"
     assert file.stat().st_mode & 0o777 == 0o640
+
+
+def test_a_file_of_a_foreign_group_is_edited_and_closed_to_the_own(tmp_path: Path, monkeypatch):
+    file = tmp_path / "agent.yaml"
+    file.write_text("version: 1\n")
+    file.chmod(0o660)
+    monkeypatch.setattr(os, "geteuid", lambda: 4_711)
+    monkeypatch.setattr(os, "getegid", lambda: 4_711)
+    monkeypatch.setattr(os, "getgroups", list)
+    edit_file(file, {"gossip.kappa": 5})
+    assert "kappa: 5" in file.read_text()
+    assert file.stat().st_mode & 0o777 == 0o600
 
 
 def test_a_file_that_nobody_may_write_stays_also_for_root(tmp_path: Path) -> None:

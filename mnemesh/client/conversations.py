@@ -22,13 +22,14 @@ that out of everyone else's prompts, and its reads are refused.
 The node refuses a write without a user once its agent serves users. Another agent of the same
 process may never have seen one, so the client refuses too once the process has had a user's block.
 
-A thread that does not copy its context, as in `run_in_executor`, has no block. So while a user's
-block is open anywhere in the process, a read without a user is a visitor's. It gets nothing
-private.
+A thread that does not copy its context, as in `run_in_executor`, has no block. So from then on a
+read without a user is a visitor's, and gets nothing private. Only the main thread is exempt, while
+no block is open: no work is handed to it.
 """
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
@@ -111,7 +112,7 @@ def conversation(
 def _serving(user_id: str | None) -> Iterator[None]:
     """The block of a user or a visitor; see `may_have_lost_block`."""
     global _has_had_user
-    _has_had_user = _has_had_user or user_id is not None
+    _has_had_user = True
     mark = object()
     _open_user_blocks.add(mark)
     try:
@@ -122,8 +123,10 @@ def _serving(user_id: str | None) -> Iterator[None]:
 
 
 def may_have_lost_block() -> bool:
-    """Whether a call without a user may be the work of an open block of a user or a visitor."""
-    return bool(_open_user_blocks) and not is_without_user()
+    """Whether a call without a user may be the work of a block of a user or a visitor."""
+    if not _has_had_user or is_without_user():
+        return False
+    return bool(_open_user_blocks) or threading.current_thread() is not threading.main_thread()
 
 
 def _given_or_inherited(

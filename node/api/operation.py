@@ -501,7 +501,7 @@ class Call(msgspec.Struct, frozen=True):
         users = self.users
         if users.user_id == VISITOR and self.operation.need in _WRITING:
             raise UserRequired("a visitor stores nothing; name the user of this write")
-        is_first = users.user_id is not None and not agent.serves_users
+        is_first = users.user_id not in (None, VISITOR) and not agent.serves_users
         if is_first and self.operation.serves_user and self.services.agents.get(agent.id):
             self.services.user_guard.note(agent.id)
         return agent if agent.users == users else replace(agent, users=users)

@@ -4,7 +4,7 @@
 // or someone else's, such as the next event of a shared socket. Nothing tells the two apart. So what it writes is the
 // user's, which keeps that out of everyone else's prompts, and its reads are refused.
 //
-// A callback on a shared queue may have no block at all. So while a user's block is open anywhere in the process, a read
+// A callback on a shared queue may have no block at all. So once the process has had a user's block, a read
 // without a user is a visitor's. It gets nothing private.
 import { asyncStorage, HAS_ASYNC_CONTEXT } from "#local";
 
@@ -60,7 +60,6 @@ export const VISITOR = "mnemesh:visitor";
 
 const storage = asyncStorage<{ key: Block | undefined; user: Block | undefined }>();
 let hasHadUser = false;
-let openUserBlocks = 0;
 
 /**
  * Runs `work` for one end user in one conversation, and returns its result. Within it, every client that names no
@@ -82,14 +81,12 @@ export async function conversation<T>(given: ConversationOptions, work: () => T 
   // Only its time matters. `finished(response)` is rejected whenever a visitor hangs up, perhaps while `work` runs.
   const untilSettled = until && Promise.allSettled([until]);
   const setsUser = "user_id" in given;
-  hasHadUser ||= user_id != null;
+  hasHadUser ||= setsUser;
   const outer = storage.getStore();
   const inherited = inherit && !setsUser ? outer : undefined;
   const ownKey = key === undefined ? undefined : new Block(key, outer?.key);
   const ownUser = setsUser ? new Block(user_id ?? undefined, outer?.user) : undefined;
-  if (ownUser) openUserBlocks += 1;
   const end = () => {
-    if (ownUser) openUserBlocks -= 1;
     ownKey?.end();
     ownUser?.end();
   };
@@ -164,9 +161,9 @@ export function hasOutlivedBlock(): boolean {
   return block?.value !== undefined && !block.isOpen;
 }
 
-/** Whether a call without a user may be the work of an open block of a user or a visitor. */
+/** Whether a call without a user may be the work of a block of a user or a visitor. */
 export function mayHaveLostBlock(): boolean {
-  return openUserBlocks > 0 && !isWithoutUser();
+  return hasHadUser && !isWithoutUser();
 }
 
 /** Whether the caller is inside `withoutUser`. */

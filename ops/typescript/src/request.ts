@@ -28,7 +28,7 @@ export interface Route {
   use: Use;
   /** Whether `requireUser` refuses it without a user. */
   needsUser: boolean;
-  /** Whether it is a read that must be complete, even while another call's block is open. */
+  /** Whether it is a read that must be complete, even if it may have lost its block. */
   neverNarrowed: boolean;
   /** Whether it may be sent again after a lost answer. Any field in `unless` reverses that. */
   repeatable: boolean;

@@ -219,3 +219,4 @@ async def test_a_visitor_reads_what_every_user_reads_and_changes_nothing(port):
     assert await is_refused(edge, user_id=VISITOR)
     assert len(await stored(edge)) == 2
     assert (await edge.get("/api/users")).json()["users"] == []
+    assert not await is_refused(edge)  # a visitor is no user

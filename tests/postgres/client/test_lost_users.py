@@ -201,10 +201,13 @@ async def test_a_thread_that_has_lost_its_block_reads_nothing_private(port: Port
                 lost = threads.submit(reads, client).result()
                 on_purpose = threads.submit(own_reads, client).result()
                 exported = threads.submit(client.api.export_memories).result()
-            assert [("white" in each, "secret" in each) for each in lost] == [(True, False)] * 3
-            assert all("secret" in each for each in (*on_purpose, str(exported), *reads(client)))
+            lost += threads.submit(reads, client).result()
+            assert [("white" in each, "secret" in each) for each in lost] == [(True, False)] * 6
+            assert all("secret" in each for each in (*on_purpose, str(exported)))
 
     await trio.to_thread.run_sync(serve)
+    async with port.client() as in_main_thread:
+        assert "secret" in str(await in_main_thread.recall("margin"))
 
 
 def test_a_visitor_is_not_told_to_publish_her_words() -> None:

@@ -227,7 +227,7 @@ test("a process that has had a user refuses a memory for nobody, and a late read
   ]);
 });
 
-test("a callback that has lost an open block reads as a visitor", async () => {
+test("a callback that has lost its block reads as a visitor", async () => {
   const program = `
     import { AsyncResource } from "node:async_hooks";
     import { conversation, Mnemesh, withoutUser } from "mnemesh";
@@ -237,13 +237,14 @@ test("a callback that has lost an open block reads as a visitor", async () => {
     };
     const client = new Mnemesh({ url: "127.0.0.1:1", fetch });
     const onQueue = AsyncResource.bind((work) => work());
+    await client.recall("before any block");
     await conversation({ user_id: "ida" }, async () => {
       await onQueue(() => client.recall("lost"));
       await onQueue(() => withoutUser(() => client.recall("on purpose")));
     });
     await client.recall("afterwards");`;
   const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "-e", program]);
-  assert.deepEqual(stdout.trim().split("\n"), ["mnemesh:visitor", "own", "own"]);
+  assert.deepEqual(stdout.trim().split("\n"), ["own", "mnemesh:visitor", "own", "mnemesh:visitor"]);
 });
 
 test("without async context, `withoutUser` still permits a call", async () => {

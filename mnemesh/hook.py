@@ -30,6 +30,7 @@ from mnemesh.assistants.repository import off_marker, repository
 from mnemesh.assistants.speakers import SCRIPT, cleaned, prompt_steps, summary_of
 from mnemesh.assistants.steps import ASSISTANT, PROMPT
 from mnemesh.disk import replace_file
+from mnemesh.repeats import MAX_HIDDEN
 from mnemesh.versions import restart_notice, upgrade_notice
 
 TYPE_CHECKING = False
@@ -252,13 +253,17 @@ def inject(
     """
     wanted: list[dict[str, Any]] = [{}] if progress.needs_opening else []
     wanted += [{"query": query, "sections": AT_PROMPTS}] if query else []
-    asked = asked | {
-        "own_turns": False,
-        "max_tokens": min(int(options.get("max-tokens", 1_000)), MAX_TOKENS // len(wanted)),
-        "reach": options.get("reach", "local"),  # other nodes must not read a private prompt
-        "deadline_ms": SEARCH_MS,
-        "now": time.strftime("%Y-%m-%dT%H:%M:%S%z"),
-    }
+    asked = (
+        asked
+        | {
+            "own_turns": False,
+            "max_tokens": min(int(options.get("max-tokens", 1_000)), MAX_TOKENS // len(wanted)),
+            "reach": options.get("reach", "local"),  # other nodes must not read a private prompt
+            "deadline_ms": SEARCH_MS,
+            "hidden": [*progress.scrubber.hidden][:MAX_HIDDEN] or None,  # for the model's notes
+            "now": time.strftime("%Y-%m-%dT%H:%M:%S%z"),
+        }
+    )
     texts = []
     problem = None
     deadline = time.monotonic() + WAIT_S

@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
 RUN_WORDS = 5
 MIN_CHARS = 3
+MAX_HIDDEN = 20_000
+"""Fingerprints that a request for a context may have."""
 _COMMON_WORDS = frozenset(
     {"yes", "no", "true", "false", "none", "null", "ok", "okay", "fine", "good", "well", "sure"}
     | {"hi", "hello", "thanks", "thank", "please", "help", "sorry", "right", "now", "too", "so"}

@@ -951,6 +951,7 @@ class Operations:
         include_unassigned: bool | None = None,
         exclude: Sequence[str] | None = None,
         with_ids: bool | None = None,
+        hidden: Sequence[int] | None = None,
     ) -> types.PromptContext:
         """What a model should know to answer a prompt, as one text within a budget of tokens.
 
@@ -964,8 +965,9 @@ class Operations:
         other repositories contribute only what the user said about themselves. With
         `include_unassigned`, teams' conversations that belong to no repository count too.
         `with_ids` begins each entry of the text with the id of its memory, within the budget.
-        `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates
-        are in the zone of `now`, or else in UTC.
+        `hidden` is for the hooks: the fingerprints of text that they have scrubbed from the
+        prompts. `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a recall;
+        dates are in the zone of `now`, or else in UTC.
 
         Defaults: `max_tokens=1000`, `include_general=True`, `own_turns=True`.
         HTTP: `POST /api/context`. Access: recall.
@@ -992,6 +994,7 @@ class Operations:
                 "include_unassigned": include_unassigned,
                 "exclude": exclude,
                 "with_ids": with_ids,
+                "hidden": hidden,
             },
             is_read=False,
         )

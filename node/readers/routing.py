@@ -8,7 +8,9 @@ from typing import Any, Final
 
 import msgspec
 
+from mnemesh.scrub import scrub
 from node.api.table import OPERATIONS
+from node.memory.writing.scrubbing import INLINE_CHARS
 from node.process.workspace import Workspace
 from node.search.mesh.default_reach import may_ask_by_default
 from node.services import Services
@@ -40,6 +42,8 @@ class Options(msgspec.Struct):
     reach: Any = None
     fast: Any = False
     refresh_ttl: Any = True
+    query: Any = ""
+    hidden: Any = None
 
 
 class _Params(msgspec.Struct):
@@ -72,6 +76,8 @@ def place_of(services: Services, name: str, options: Options) -> Place:
         return Place.ACTIVE
     if operation.reads_spool and _has_spooled_events(services):
         return Place.EITHER
+    if name == "context" and _may_hide_text(options):
+        return Place.EITHER
     placement = operation.placement
     if placement == "by_reach":
         may_ask = options.fast is not True and may_ask_by_default(services.search)
@@ -80,6 +86,14 @@ def place_of(services: Services, name: str, options: Options) -> Place:
     if placement == "by_refresh":
         return Place.READER if options.refresh_ttl is False else Place.ACTIVE
     return Place.READER if placement == "reader" else Place.ACTIVE
+
+
+def _may_hide_text(options: Options) -> bool:
+    """The active node must see such a prompt, since it scrubs the notes that may repeat it."""
+    parts = options.query if isinstance(options.query, list) else [options.query]
+    texts = [each.get("text") if isinstance(each, dict) else each for each in parts]
+    prompt = "\n".join(each for each in texts if isinstance(each, str)).strip()
+    return bool(options.hidden) or len(prompt) > INLINE_CHARS or scrub(prompt) != prompt
 
 
 def _has_spooled_events(services: Services) -> bool:

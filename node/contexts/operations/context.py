@@ -11,6 +11,7 @@ from pydantic import BeforeValidator, Field
 
 from mnemesh.client.chat import prompt_text
 from mnemesh.client.conversations import VISITOR
+from mnemesh.repeats import MAX_HIDDEN
 from node.access.tokens import Permission
 from node.api.inputs import (
     WHOLE,
@@ -94,6 +95,7 @@ class ContextInput(Input):
     conversations from other repositories contribute only what the user said about themselves.
     With `include_unassigned`, teams' conversations that belong to no repository count too.
     `with_ids` begins each entry of the text with the id of its memory, within the budget.
+    `hidden` is for the hooks: the fingerprints of text that they have scrubbed from the prompts.
     `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in
     the zone of `now`, or else in UTC.
     """
@@ -118,6 +120,7 @@ class ContextInput(Input):
     include_unassigned: Flag = False
     exclude: Annotated[list[Name], Field(max_length=MAX_EXCLUDED)] = field(default_factory=list)
     with_ids: Flag = False
+    hidden: Annotated[list[int], Field(max_length=MAX_HIDDEN)] = field(default_factory=list)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -230,7 +233,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         return PromptContext("", 0, [], 0, [WENT_BACK])
     key = None if given.session is None else session_key(agent, given.session)
     await _load_events_and_tokenizer(call)
-    await services.scrubbing.hear(place_of(agent, given.session), given.query)
+    await services.scrubbing.hear(place_of(agent, given.session), given.query, given.hidden)
     recall_input = _recall_input(agent, given)
     entries = Entries(search, agent, given.repository)
     is_for_assistant = given.repository is not None or bool(given.folder)

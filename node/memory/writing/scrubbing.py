@@ -2,22 +2,23 @@
 
 A reply may repeat what an earlier message has hidden, so the node keeps the fingerprints of hidden
 text for each conversation. They stay in RAM, since anyone who had them could test a guess. A
-model's note names no conversation, and is taken to follow the last one of its user.
+model's note names no conversation, so it loses whatever its user has hidden from its agent lately.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
+from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
 import trio
-from cachetools import LRUCache
+from cachetools import TTLCache
 
-from mnemesh.private_text import private_spans
 from mnemesh.scrub import REDACTED, Scrubber, without_credentials
 from node.memory.writing.drafts import Draft
-from storage.model import AgentProfile, Owned, ProjectId
+from storage.conversations import TURN
+from storage.model import AgentId, AgentProfile, Owned, ProjectId
 from storage.text.question import USERS
 from storage.users import UserId
 
@@ -29,16 +30,27 @@ MAX_NAMED_CHARS: Final = 500
 """A longer value is not a credential as a whole."""
 MAX_CLEAN: Final = 100_000
 """Messages that are known to need no scrubbing, so that a resent history is not read again."""
-MAX_USERS: Final = 10_000
-"""Users whose last conversation is known to have hidden something."""
+RECENT_S: Final = 3_600
+"""For so long after a user has hidden a text, her agent's notes lose it too."""
 
 
 class Place(NamedTuple):
-    """Where a text is said: in a conversation, which a project's agents can share, or in a note."""
+    """To which agent a text is said, by which user, and in which conversation if any."""
 
+    agent_id: AgentId
     project_id: ProjectId | None
     user_id: UserId | None
-    sequence: str | None = None
+    sequence: str | None
+
+    @property
+    def conversation_key(self) -> int:
+        """A project's agents can share a conversation."""
+        return hash((self.project_id, self.user_id, self.sequence))
+
+    @property
+    def user_key(self) -> int:
+        """The same in all conversations of one user with one agent."""
+        return hash((self.agent_id, self.user_id))
 
 
 class Said(NamedTuple):
@@ -61,31 +73,36 @@ class Scrubbing:
 
     def __init__(self) -> None:
         self._scrubbers: dict[int, Scrubber] = {}
-        self._last_conversations: LRUCache[int, int] = LRUCache(MAX_USERS)
+        self._recent: TTLCache[int, set[int]] = TTLCache(MAX_FINGERPRINTS, RECENT_S, getsizeof=len)
         self._clean: set[int] = set()
 
     async def messages(self, place: Place, said: Sequence[Said]) -> list[Scrubbed]:
-        """Scrub messages of one conversation, or the parts of one note."""
-        user = hash((place.project_id, place.user_id))
-        if place.sequence is None:
-            last = self._scrubbers.get(self._last_conversations.get(user, 0))
-            scrubber = Scrubber() if last is None else Scrubber(set(last.hidden))
-            return await self._scrub_inline_or_in_thread(scrubber, said)
-        key = hash(place)
+        """Scrub messages of one conversation."""
+        key = place.conversation_key
         scrubber = self._scrubbers.get(key) or Scrubber()
         done = await self._scrub_inline_or_in_thread(scrubber, said)
-        if scrubber.hidden:
+        if scrubber.hidden and place.sequence is not None:
             self._keep(key, scrubber)
-            self._last_conversations[user] = key
-        else:
-            self._last_conversations.pop(user, None)
+        self._note_recent(place, scrubber.hidden)
         return done
 
-    async def hear(self, place: Place, prompt: str) -> None:
-        """Learn what a prompt hides. The model writes its notes before the prompt is stored."""
-        if private_spans(prompt):
-            conversation = place._replace(sequence=place.sequence or "")
-            await self.messages(conversation, [Said(prompt, "user")])
+    async def hear(self, place: Place, prompt: str, hidden: Collection[int]) -> None:
+        """Learn what a prompt hides, since the model writes its notes before the prompt is stored.
+
+        `hidden` has the fingerprints of what the caller has removed from it already.
+        """
+        self._note_recent(place, hidden)
+        await self.messages(place, [Said(prompt, "user")])
+
+    def _note_recent(self, place: Place, hidden: Collection[int]) -> None:
+        if hidden:
+            recent = chain(hidden, self._recent.get(place.user_key, ()))
+            self._recent[place.user_key] = set(islice(recent, MAX_FINGERPRINTS))
+
+    async def _notes(self, place: Place, said: Sequence[Said]) -> list[Scrubbed]:
+        """Scrub the parts of a note, or several notes of one agent for one user."""
+        scrubber = Scrubber(set(self._recent.get(place.user_key, ())))
+        return await self._scrub_inline_or_in_thread(scrubber, said)
 
     async def _scrub_inline_or_in_thread(
         self, scrubber: Scrubber, said: Sequence[Said]
@@ -125,14 +142,19 @@ class Scrubbing:
 
     async def drafts(self, drafts: Sequence[Draft]) -> list[Draft]:
         """The drafts, those with `scrub` scrubbed. One of which nothing is left gets REDACTED."""
-        conversations: dict[Place, list[int]] = {}
+        groups: dict[tuple[Place, bool], list[int]] = {}
         for position, draft in enumerate(drafts):
             if draft.scrub:
-                conversations.setdefault(place_of(draft, draft.sequence), []).append(position)
+                is_turn = draft.type == TURN
+                groups.setdefault((place_of(draft, draft.sequence), is_turn), []).append(position)
         done = list(drafts)
-        for key, positions in conversations.items():
-            said = [Said(drafts[each].content, drafts[each].who) for each in positions]
-            for position, scrubbed in zip(positions, await self.messages(key, said), strict=True):
+        for (place, is_turn), positions in groups.items():
+            group = [drafts[each] for each in positions]
+            if is_turn:
+                texts = await self.messages(place, [Said(one.content, one.who) for one in group])
+            else:
+                texts = await self._notes(place, [Said(one.content) for one in group])
+            for position, scrubbed in zip(positions, texts, strict=True):
                 if scrubbed.text != drafts[position].content:
                     content = scrubbed.text or REDACTED
                     done[position] = replace(drafts[position], content=content, is_scrubbed=True)
@@ -142,13 +164,14 @@ class Scrubbing:
         """A JSON value with all its texts scrubbed, as the parts of one note."""
         texts: list[Said] = []
         _with_texts(value, lambda text, name: texts.append(Said(_without_named(text, name))))
-        scrubbed = iter(await self.messages(place, texts))
+        scrubbed = iter(await self._notes(place, texts))
         return _with_texts(value, lambda text, _: next(scrubbed).text or (text and REDACTED))
 
 
 def place_of(owner: Owned | AgentProfile, sequence: str | None = None) -> Place:
     """The conversation of a turn, or without a sequence the place of a note."""
-    return Place(owner.project_id, owner.user_id, sequence)
+    agent_id = owner.id if isinstance(owner, AgentProfile) else owner.agent_id
+    return Place(agent_id, owner.project_id, owner.user_id, sequence)
 
 
 def _with_texts(value: Any, convert: Callable[[str, object], Any], name: object = None) -> Any:

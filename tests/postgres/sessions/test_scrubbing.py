@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+from mnemesh.scrub import Scrubber
+from node.readers import routing
 from tests.support.a2a_calls import task
 from tests.support.commands import done, run
 from tests.support.mcp_calls import tool, tool_text
@@ -131,18 +133,44 @@ async def test_an_edit_of_a_programs_note_or_one_that_opts_out_is_stored_word_fo
     assert await contents(edge) == [TOLD, TOLD]
 
 
-@pytest.mark.parametrize("is_stored_yet", [True, False])
-async def test_a_models_note_loses_what_its_users_last_conversation_has_hidden(edge, is_stored_yet):
-    note = {"content": f"She says that {HIDDEN}.", "scrub": True}
-    if is_stored_yet:
-        await append(edge, "s", TOLD, user_id="ann")
-    else:
-        await post(edge, "context", query=TOLD, user_id="ann")
-    kept = await post(edge, "memory/remember", user_id="ann", **note)
-    assert (kept["content"], kept["scrubbed"]) == ("She says that [redacted].", True)
-    assert "scrubbed" not in await post(edge, "memory/remember", user_id="ben", **note)
+def fingerprints_of(text):
+    scrubber = Scrubber()
+    scrubber.scrub(text)
+    return [*scrubber.hidden]
+
+
+@pytest.mark.parametrize(
+    ("path", "fields"),
+    [
+        ("sessions/append", {"session": "s", "messages": said(TOLD)}),
+        ("context", {"query": TOLD}),
+        ("context", {"query": KEPT, "hidden": fingerprints_of(TOLD)}),
+    ],
+)
+async def test_a_models_note_loses_what_its_user_has_hidden_from_its_agent(edge, path, fields):
+    await edge.world.agent("colleague")
+    await post(edge, path, user_id="ann", **fields)
     await append(edge, "next", "Good morning", user_id="ann")
-    assert "scrubbed" not in await post(edge, "memory/remember", user_id="ann", **note)
+    note = {"content": f"She says that {HIDDEN}, and uses {PASSWORD}.", "scrub": True}
+    for more in ({}, {"who": "user"}, {"sequence": "notes", "position": 0}):
+        kept = await post(edge, "memory/remember", user_id="ann", **note, **more)
+        assert kept["content"] == "She says that [redacted], and uses [redacted]."
+    for other in ({"user_id": "ben"}, {"user_id": "ann", "agent_id": "colleague"}):
+        assert "scrubbed" not in await post(edge, "memory/remember", **other, **note)
+
+
+@pytest.mark.parametrize(
+    ("fields", "place"),
+    [
+        ({"query": "Good morning"}, routing.Place.READER),
+        ({"query": TOLD}, routing.Place.EITHER),
+        ({"query": [{"type": "text", "text": TOLD}]}, routing.Place.EITHER),
+        ({"query": KEPT, "hidden": [1]}, routing.Place.EITHER),
+    ],
+)
+async def test_a_reader_passes_a_prompt_with_hidden_text_to_the_active_node(edge, fields, place):
+    options = routing.read_options(json.dumps(fields | {"reach": "local"}).encode())
+    assert routing.place_of(edge.services, "context", options) is place
 
 
 async def test_an_ordinary_message_keeps_its_white_space(edge):

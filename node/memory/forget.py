@@ -54,7 +54,7 @@ async def forget(
 ) -> ForgetResult:
     """Remove 1 to 500 memories permanently, and the knowledge graph facts derived from them.
 
-    A turn takes its superseded copies with it. Idempotent. Raises NotFound, with nothing changed,
+    A turn takes its `_repetitions` with it. Idempotent. Raises NotFound, with nothing changed,
     for an id that is neither a memory of the agent nor was one.
     """
     _check_count(ids)
@@ -250,7 +250,7 @@ async def _forget_ids(
         absent = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
         await _check_forgotten(tx, context, agent, absent)
         tx.changes.purge(absent)  # the commit that forgot them may have been in doubt
-        rows += await _abandoned_copies(tx, agent, rows)
+        rows += await _repetitions(tx, agent, rows)
         derived = await _derived_rows(tx, context, rows)
         shared = [
             row.id for row in rows + derived if row.announced_at is not None and row.project_id
@@ -290,7 +290,7 @@ async def _soft_delete_ids(
         rows = await _own_rows(tx, agent, ids)
         if len(rows) != len(ids) and not skip_missing:
             raise await missing(tx, context, agent, ids)
-        rows += await _abandoned_copies(tx, agent, rows)
+        rows += await _repetitions(tx, agent, rows)
         erased = await tombstones.existing(tx, [row.id for row in rows])  # a legal hold keeps them
         rows = [row for row in rows if row.id not in erased]
         hidden = [row.id for row in rows if row.deleted_at is not None]
@@ -349,10 +349,16 @@ async def _derived_rows(tx: Tx, context: WriteContext, rows: Sequence[Memory]) -
     return await memories.by_ids(tx, [*ids], lock=True) if ids else []
 
 
-async def _abandoned_copies(tx: Tx, agent: AgentProfile, rows: Sequence[Memory]) -> list[Memory]:
-    """The superseded copies of the turns among `rows`, which no transcript shows to the caller."""
+async def _repetitions(tx: Tx, agent: AgentProfile, rows: Sequence[Memory]) -> list[Memory]:
+    """What repeats the turns among `rows`, though the caller has not stored it and may not know it.
+
+    Those are their superseded copies, and the summary of an assistant's compaction.
+    """
     turns = [row.id for row in rows if row.source_type == TURN]
-    copies = set(await sessions.abandoned_copies(tx, turns)) if turns else set()
+    if not turns:
+        return []
+    copies = set(await sessions.abandoned_copies(tx, turns))
+    copies.update(await sessions.compaction_summaries(tx, turns))
     copies.difference_update(row.id for row in rows)
     return await _own_rows(tx, agent, sorted(copies)) if copies else []
 

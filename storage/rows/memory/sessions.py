@@ -289,6 +289,11 @@ async def abandoned_copies(tx: Tx, turn_ids: Sequence[MemoryId]) -> list[MemoryI
     return [row[0] for row in await tx.fetch(SQL.abandoned_copies, ids=list(turn_ids))]
 
 
+async def compaction_summaries(tx: Tx, turn_ids: Sequence[MemoryId]) -> list[MemoryId]:
+    """The summaries that a coding assistant has written of conversations with these turns."""
+    return [row[0] for row in await tx.fetch(SQL.compaction_summaries, ids=list(turn_ids))]
+
+
 async def rewind(tx: Tx, key: SessionKey, position: int) -> list[MemoryId]:
     """Free the positions from this one on for new turns; returns the current turns there.
 

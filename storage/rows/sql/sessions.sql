@@ -207,6 +207,18 @@ WHERE EXISTS (
       AND (t.project_id, t.user_id, t.who) IS NOT DISTINCT FROM (copy.project_id, session.user_id, copy.who)
 );
 
+-- name: compaction_summaries
+-- The summaries that the program of a session, such as Claude Code, has written after one of these turns.
+SELECT DISTINCT m.id FROM memories t
+JOIN sessions s ON s.agent_id = t.agent_id AND s.key = t.sequence AND t.position < s.summarised_to
+ AND (s.user_id, s.project_id) IS NOT DISTINCT FROM (t.user_id, t.project_id)
+CROSS JOIN LATERAL (
+    SELECT id FROM memories m
+    WHERE {is_turn_of_summary} AND m.position IS NULL AND m.source_type = 'session-summary' AND m.updated_by = s.harness
+    OFFSET 0
+) m
+WHERE t.id = ANY ((SELECT :ids::bytea[])::bytea[]);
+
 -- name: turns
 -- The readable turns from a position on.
 SELECT m.* FROM live_rows m

@@ -368,6 +368,23 @@ async def test_a_compaction_does_not_bring_back_a_forgotten_turn(
     assert "quit" not in json.dumps(await transcript(edge, "s"))
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("removal", ["forget", "delete"])
+async def test_the_summary_of_a_compaction_goes_with_a_turn_before_it(
+    edge: Edge, tmp_path: Path, removal: str
+) -> None:
+    claude, log = Harness.installed(edge, "claude-code"), tmp_path / "transcript.jsonl"
+    log.write_text("{}")
+    compacted = {"hook_event_name": "PostCompact", "transcript_path": str(log)}
+    compacted["compact_summary"] = "They quit"
+    await claude.play("s", [prompt("I quit my job", tmp_path), compacted, prompt("Go", tmp_path)])
+    await edge.services.spool.store()
+    before, after = (await transcript(edge, "s"))["turns"]
+    for turn, summary in ((after, "They quit"), (before, None)):
+        assert (await edge.post(f"/api/memory/{removal}", {"ids": [turn["id"]]})).is_success
+        assert (await transcript(edge, "s"))["summary"] == summary
+
+
 @pytest.mark.parametrize("given", [b"", b"[]", b'{"hook_event_name": "UserPromptSubmit"}', b"\xff"])
 @pytest.mark.slow
 async def test_a_hook_reports_bad_input_without_failing(edge: Edge, given: bytes) -> None:

@@ -53,6 +53,11 @@ _QUOTED: Final = re.compile(
     r"|^(?:-{2,} ?(?:original|forwarded)|from: |dear \w).*",
     re.DOTALL | re.MULTILINE,
 )
+_SIGNS_OF_QUOTE: Final = (
+    *("```", ">", "\t", "    ", "//", '"', "“", "„", "«"),
+    *("'i", "'my", "--", "from: ", "dear "),
+)
+"""Each match of `_QUOTED` has one of these, which are many times faster to rule out."""
 _FROM_FIRST_WORD: Final = re.compile(r"\w.*")
 _CODE: Final = re.compile(r"[{}]|[=!]=|\w\(\)|\w = |=>|^\d+:\d\d|\d{4}-\d\d-\d\d[t ]\d")
 _PAUSE: Final = r"[,;:(¿]|\s[-–—]\s|[–—]"
@@ -207,7 +212,8 @@ def _in_part(text: str, offset: int, is_note: bool) -> Iterator[StandingStatemen
     first_words = _FIRST_WORDS[is_note]
     if first_words.isdisjoint(_words(text)):
         return
-    text = _QUOTED.sub(lambda found: "\0" * len(found[0]), text)
+    if any(map(text.__contains__, _SIGNS_OF_QUOTE)):
+        text = _QUOTED.sub(lambda found: "\0" * len(found[0]), text)
     if ":" in text:
         text = _without_paste(text)
     for sentence in _sentences(text):

@@ -298,40 +298,44 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
     details = memory.details or NO_DETAILS
     created_at = iso_time_ms(memory.created_ms)
     is_unchanged = memory.updated_ms == memory.created_ms
+    updated_at = created_at if is_unchanged else iso_time_ms(memory.updated_ms)
+    # In the order of the fields. With so many keywords, the call would take four times as long.
     info = HitInfo(
-        id=id_text(memory.id),
-        content=memory.content,
-        kind=memory.kind,
-        agent_id=label,
-        agent=display_name,
-        node=node_name or UNSET,
-        project=project_label(services, memory.project_id),
-        user_id=details.user_id or UNSET,
-        scope=details.scope_label,
-        type=memory.type,
-        tags=list(memory.tags),
-        who=details.who,
-        importance=_as_stored(memory.importance),
-        pinned=details.pinned,
-        visibility=memory.visibility,
-        source_type=details.source_type,
-        source_id=details.source_id,
-        metadata=metadata_object(details.metadata),
-        sequence=details.sequence,
-        position=details.position,
-        foreign=memory.foreign,
-        entities=[],
-        expires_at=_optional_time(details.expires_ms),
-        created_at=created_at,
-        updated_at=created_at if is_unchanged else iso_time_ms(memory.updated_ms),
-        version=version_text(memory.version),
-        score=_rounded(hit.score),
-        source=hit.source,
-        tier=hit.tier,
-        cosine=_rounded(hit.cosine),
-        words=_rounded(hit.words),
-        relevance=_rounded(hit.relevance),
+        id_text(memory.id),
+        memory.kind,
+        label,
+        display_name,
+        project_label(services, memory.project_id),
+        details.scope_label,
+        memory.content,
+        memory.type,
+        details.who,
+        _as_stored(memory.importance),
+        details.pinned,
+        memory.visibility,
+        details.source_type,
+        details.source_id,
+        metadata_object(details.metadata),
+        details.sequence,
+        details.position,
+        _optional_time(details.expires_ms),
+        created_at,
+        updated_at,
+        version_text(memory.version),
+        list(memory.tags),
+        memory.foreign,
+        [],  # entities
+        _rounded(hit.score),
+        hit.source,
+        hit.tier,
+        _rounded(hit.cosine),
+        _rounded(hit.words),
+        _rounded(hit.relevance),
     )
+    if node_name:
+        info.node = node_name
+    if details.user_id:
+        info.user_id = details.user_id
     if hit.rewordings:
         info.rewordings = [*map(id_text, hit.rewordings)]
     if hit.conflicts_with:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import pickle
+from datetime import UTC, datetime
 
 import pytest
 
@@ -55,6 +56,27 @@ async def test_a_new_and_a_repeated_memory_equal_the_stored_one(port: Port) -> N
         repeated = await client.remember("Ann sails")
         assert repeated.memory == await client.get(new.id)
     assert set(repeated.memory.tags) == {"smith, ann", "sea"}
+
+
+async def test_a_hit_has_the_values_of_its_memory_under_the_same_names(port: Port) -> None:
+    labels = ("type", "who", "scope", "source_type", "source_id", "sequence", "user_id", "tags")
+    given = {name: f"its-{name}" for name in labels}
+    async with port.client() as client:
+        stored = await client.remember(
+            "The harbour opens at six",
+            metadata={"a": 1},
+            position=3,
+            importance=0.25,
+            pinned=True,
+            ttl_s=600,
+            created_at=datetime(2024, 1, 1, tzinfo=UTC),
+            **given,
+        )
+        (hit,) = (await client.recall("harbour", user_id="its-user_id")).hits
+    memory = stored.memory.to_dict()
+    shared = {name: value for name, value in hit.to_dict().items() if name in memory}
+    assert shared == {name: memory[name] for name in shared}
+    assert shared.keys() >= {*labels, "updated_at", "expires_at", "version"}
 
 
 async def test_a_memory_passes_a_filter_by_its_own_importance(port: Port) -> None:

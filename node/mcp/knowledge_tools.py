@@ -67,7 +67,7 @@ async def show_knowledge(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 async def propose_fact(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     """Store a new value of a claim as a proposal for human review."""
-    is_scrubbed = await call.scrub(given, "claim", "value", "evidence")
+    is_scrubbed = await call.scrub(change_ontology, given, "claim", "value", "evidence")
     quote = given.pop("evidence", None)
     for name in ("entity", "aspect", "claim", "value"):
         if not isinstance(given.get(name), str) or not given[name].strip():

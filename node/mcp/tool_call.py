@@ -13,7 +13,6 @@ from node.access.refusals import AccessDenied
 from node.admin.operations.status import status
 from node.api.inputs import int_if_integral, parse
 from node.api.operation import Call, Operation
-from node.memory.operations.writes import remember
 from node.memory.writing.scrubbing import place_of
 from node.services import Services
 from node.validation import not_allowed
@@ -121,12 +120,16 @@ class ToolCall(msgspec.Struct, frozen=True):
             "memories without a user with `--general` or `/mcp?general=true`"
         )
 
-    async def scrub(self, given: dict[str, Any], *names: str) -> bool:
-        """Scrub these arguments in place; returns whether something was removed."""
+    async def scrub(
+        self, operation: Operation[Any, Any], given: dict[str, Any], *names: str
+    ) -> bool:
+        """Scrub these arguments of an operation in place; returns whether something was removed."""
         written = {name: given[name] for name in names if name in given}
         if not written:
             return False
-        scrubbed = await self.services.scrubbing.fields(place_of(self.caller(remember)), written)
+        self._call(operation).admit(calls=0)
+        self._check_agent()
+        scrubbed = await self.services.scrubbing.fields(place_of(self.caller(operation)), written)
         given |= scrubbed
         return bool(scrubbed != written)
 

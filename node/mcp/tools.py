@@ -155,7 +155,7 @@ async def _remember(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     facts = given.get("facts")
     if isinstance(facts, dict) and "apply" in facts:
         raise InvalidInput("unknown field: facts.apply")  # facts need human approval
-    is_scrubbed = await call.scrub(given, *_LABELS)
+    is_scrubbed = await call.scrub(writes.remember, given, *_LABELS)
     result: RememberResult | WithFacts = await call.run(writes.remember, _draft(call, given))
     if isinstance(result, RememberResult):
         return await _stored(call, given, result, is_scrubbed)
@@ -169,7 +169,10 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     items = given.get("memories")
     if not isinstance(items, list) or not 1 <= len(items) <= MAX_ITEMS:
         raise InvalidInput(f"memories must have 1 to {MAX_ITEMS} items")
-    scrubbed = [isinstance(each, dict) and await call.scrub(each, *_LABELS) for each in items]
+    scrubbed = [
+        isinstance(each, dict) and await call.scrub(writes.remember_batch, each, *_LABELS)
+        for each in items
+    ]
     drafts = [_draft(call, each) if isinstance(each, dict) else each for each in items]
     outcomes: Sequence[Outcome] = await call.run(writes.remember_batch, {"memories": drafts})
     results = [
@@ -183,7 +186,7 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 
 async def _update(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    has_lost_labels = await call.scrub(given, *_LABELS)
+    has_lost_labels = await call.scrub(writes.modify, given, *_LABELS)
     done: writes.Modified = await call.run(writes.modify, given | {"scrub": True})
     memory = shown_fields(as_json(memory_info(call.services, done.memory)))
     (memory,) = fitting([memory], PAGE_TOKENS)

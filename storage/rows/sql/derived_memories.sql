@@ -226,5 +226,5 @@ SELECT is_global_entity(:id::bytea, :source_id::bytea);
 -- A general memory of an agent that has the words, if possible a global one.
 SELECT id::bytea, visibility FROM live_rows
 WHERE agent_id = :agent_id AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_id IS NULL
-  AND strpos(lower(content), lower(:words::text)) > 0
+  AND strpos(lower(content COLLATE unicode_case), lower(:words::text COLLATE unicode_case)) > 0
 ORDER BY visibility = 'global' DESC, first_hlc DESC LIMIT 1;

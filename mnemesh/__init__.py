@@ -40,6 +40,7 @@ else:
         "lease",
         "leased_client",
         "scrub",
+        "spool",
         "versions",
         "volumes",
     )

@@ -29,8 +29,8 @@ from mnemesh.assistants.progress import Progress
 from mnemesh.assistants.repository import off_marker, repository
 from mnemesh.assistants.speakers import SCRIPT, cleaned, prompt_steps, summary_of
 from mnemesh.assistants.steps import ASSISTANT, PROMPT
-from mnemesh.disk import replace_file
 from mnemesh.repeats import MAX_HIDDEN
+from mnemesh.spool import FOLDER, REJECTED, write_file
 from mnemesh.versions import restart_notice, upgrade_notice
 
 TYPE_CHECKING = False
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
 
-SPOOL = os.path.join("memory", "spool")
 WAIT_S = 1.0
 """The longest time that a prompt waits for the node."""
 SEARCH_MS = 500
@@ -51,10 +50,8 @@ PIECE = 2_000
 READY_S = 0.5
 FORWARD_S = 1.0
 """With `--url`: the longest waits for an address, and for storing the spooled events."""
-REJECTED = ("invalid", "content_too_large", "content_suppressed", "scope_erased", "tombstoned")
-"""Error codes with which the node will never accept an event."""
 FUTILE = (("end", "not_found"), ("retract", "forbidden"))
-"""The same for one kind of event: the session is unknown, or the token may not forget."""
+"""As REJECTED, for one kind of event: the session is unknown, or the token may not forget."""
 AT_PROMPTS = ["constraints", "profile", "memories"]
 ADVICE = (
     "When the user states a rule or a correction that should outlast this task, store it with "
@@ -232,11 +229,8 @@ def has_private_text(transcript: str | None) -> bool:
 
 def spool(workspace: str, event: dict[str, Any]) -> None:
     """Write an event durably. The names of the files sort by time."""
-    folder = os.path.join(workspace, SPOOL)
-    os.makedirs(folder, 0o700, exist_ok=True)
-    name = os.path.join(folder, f"{time.time_ns():020}-{os.getpid()}")
-    # The node knows the name of the draft, and so can store or erase one that a crash has left.
-    replace_file(f"{name}.json", json.dumps(event).encode(), durable=True, draft=f"{name}.part")
+    name = f"{time.time_ns():020}-{os.getpid()}"
+    write_file(os.path.join(workspace, FOLDER), name, json.dumps(event).encode())
 
 
 def inject(
@@ -370,7 +364,7 @@ def forward(state: str, url: str) -> str:
     One hook at a time sends them, in order and each with its time, so the node recognises a turn
     that is sent again after a lost answer.
     """
-    folder = os.path.join(state, SPOOL)
+    folder = os.path.join(state, FOLDER)
     deadline = time.monotonic() + FORWARD_S
     waiting: dict[str, str] = {}  # why, by session
     with open(os.path.join(state, "lock"), "wb") as lock:

@@ -116,7 +116,7 @@ class Services:
     workers: Workers
     recall_log: RecallLog
     sessions: Sessions
-    spool: Spool  # stores what hooks have recorded
+    spool: Spool  # stores what hooks and adapters have left
     embedders: tuple[MonitoredEmbedder, MonitoredEmbedder]  # of documents and of queries
     subjects: SubjectFinder  # searches for a person's data
     # stores what is in buffers, before tables are searched; returns whose turns still wait

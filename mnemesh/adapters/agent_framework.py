@@ -23,6 +23,7 @@ from mnemesh.adapters.common import (
 )
 from mnemesh.adapters.outages import OutageGuard
 from mnemesh.adapters.patches import Patch, Patches
+from mnemesh.adapters.writes import exchange_fields, new_write, owner_of
 from mnemesh.client import BlockingClient, Client
 from mnemesh.client.conversations import current_conversation, storing_user
 
@@ -47,7 +48,8 @@ class MnemeshContextProvider(ContextProvider):
     under the conversation's key, else under the session's id.
 
     `visibility`: who finds the turns; by default only this agent for a user, else its colleagues
-    too. While the node is down, runs go on without it and log a warning, unless `strict`.
+    too. While the node is down, runs go on without it, and their exchanges wait in the spool. With
+    `strict` they fail instead.
     """
 
     def __init__(
@@ -83,6 +85,7 @@ class MnemeshContextProvider(ContextProvider):
         key = session_key(current_conversation().key or session.session_id)
         with acting(self._client, "read", named) as client:
             found = await self._guard.acall(
+                owner_of(client),
                 partial(client.context, query, self._max_tokens, session=key, own_turns=own_turns),
                 f"no context was recalled for the session {key!r}",
             )
@@ -108,12 +111,9 @@ class MnemeshContextProvider(ContextProvider):
             refuse_lost_user("a user's run began before the first provider was created")
         key = began.get("key") or key_for_turns(session.session_id)
         with acting(self._client, "store", user_id) as client:
-            await self._guard.acall(
-                partial(
-                    client.append_turns, key, turns, only_new=True, visibility=self._visibility
-                ),
-                f"an exchange of the session {key!r} was not stored",
-            )
+            fields = exchange_fields(key, turns, self._visibility)
+            write = new_write(owner_of(client), "append_turns", fields)
+            await self._guard.astore(write, client, f"an exchange of the session {key!r}")
 
     def _writer(self) -> str | None:
         """The user for whom a session that names none would store now."""

@@ -18,6 +18,7 @@ from mnemesh.client import BlockingClient, Client, ClientError
 from mnemesh.client.chat import MAX_OUTPUT_BYTES, plain_messages, shortened
 from mnemesh.client.connection import Destination
 from mnemesh.client.conversations import storing_key
+from mnemesh.client.projects import ProjectAgent
 
 log = logging.getLogger("mnemesh.adapters")
 
@@ -53,6 +54,11 @@ def destination_of(client: Client | BlockingClient) -> Destination:
     return client._shared.destination if isinstance(client, Client) else client._destination
 
 
+def agent_of(client: Client | BlockingClient) -> str | None:
+    """The name or id of the agent that a client has chosen, if it has chosen one."""
+    return destination_of(client).hello.agent if client._agent is None else client._agent.name
+
+
 def awaitable(client: Client | BlockingClient) -> Client:
     """The client for an asyncio program. The calls of a blocking one run in threads."""
     if isinstance(client, BlockingClient):
@@ -77,6 +83,10 @@ class _InThreads:
     @property
     def _destination(self) -> Destination:
         return destination_of(self._target)
+
+    @property
+    def _agent(self) -> ProjectAgent | None:
+        return cast("ProjectAgent | None", self._target._agent)
 
     def for_user(self, user_id: str) -> _InThreads:
         return _InThreads(self._target.for_user(user_id))

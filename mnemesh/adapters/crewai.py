@@ -49,6 +49,7 @@ from mnemesh.adapters.crewai_steps import (
 )
 from mnemesh.adapters.patches import Patch, Patches
 from mnemesh.adapters.runs import Step, enclosing, noting_errors, passing_on, raising_hidden_errors
+from mnemesh.adapters.writes import exchange_fields, new_write, owner_of
 from mnemesh.client import BlockingClient, Hit, InvalidArgument, NodeUnavailable
 from mnemesh.client.conversations import current_conversation
 from mnemesh.scrub import without_context
@@ -76,8 +77,8 @@ class MnemeshMemory(Memory):
     the call. `visibility`: who finds what is stored; by default only this agent for a user, else
     its colleagues too. `root_scope` and `read_only` are CrewAI's.
 
-    A prompt gets a context of up to `max_tokens`. While the node is down, runs go on without it and
-    log a warning, unless `strict`.
+    A prompt gets a context of up to `max_tokens`. While the node is down, runs go on without it,
+    and their writes wait in the spool. With `strict` they fail instead.
     """
 
     def __init__(
@@ -122,7 +123,7 @@ class MnemeshMemory(Memory):
     ) -> Record | None:
         """Store a text, unless its scope has it already. `private` keeps it from colleagues.
 
-        Returns None if the memory is read-only or the node is down.
+        Returns None if the memory is read-only, or if the text waits in the spool.
         """
         if self.read_only:
             return None
@@ -136,40 +137,34 @@ class MnemeshMemory(Memory):
             if isinstance(step, Saving) and is_run and (step.is_chat or client.user_id):
                 self._store_exchange(client, step, path)
                 return None
-            remember = partial(
-                client.remember,
-                content,
-                scope=path,
-                tags=categories or (),
-                metadata={**(metadata or {}), **ancestors(path)},
-                importance=self.default_importance if importance is None else importance,
-                visibility="private" if private else self.storage.visibility,
-                who=speaker_name(agent_role),
-                source_type=SOURCE_TYPE,
-                scrub=isinstance(step, Saving | SavingByTool),  # else the program has chosen it
-            )
+            fields = {
+                "content": content,
+                "scope": path,
+                "tags": categories or (),
+                "metadata": {**(metadata or {}), **ancestors(path)},
+                "importance": self.default_importance if importance is None else importance,
+                "visibility": "private" if private else self.storage.visibility,
+                "who": speaker_name(agent_role),
+                "source_type": SOURCE_TYPE,
+                "scrub": isinstance(step, Saving | SavingByTool),  # else the program has chosen it
+            }
+            write = new_write(owner_of(client), "remember", fields)
             subject = "a task with its result" if is_run else "a note"
-            stored = self.storage.guard.call(remember, f"{subject} was not stored")
+            stored = self.storage.guard.store(write, write.call_on(client), subject)
         if stored is None and isinstance(step, SavingByTool):  # CrewAI tells the model
-            raise NodeUnavailable("the memory is unavailable, so this was not saved")
+            raise NodeUnavailable("the memory is unavailable, so this will be saved later")
         return None if stored is None else record_of(stored.memory)
 
     def _store_exchange(self, client: BlockingClient, run: Saving, path: str) -> None:
         """Store a chat as turns, so that the profile, and the TTL of conversations, apply to it."""
-        turns: list[Any] = [
+        turns = [
             turn_of("user", run.request),
             turn_of("assistant", run.result, run.role),
         ]
-        append = partial(
-            client.api.append_turns,
-            session=key_for_turns(uuid4().hex),
-            messages=turns,
-            only_new=True,
-            idempotency_key=uuid4().hex,
-            visibility=self.storage.visibility,
-            metadata={**TURN_MARK, **ancestors(path)},
-        )
-        self.storage.guard.call(append, "a request with its answer was not stored")
+        fields = exchange_fields(key_for_turns(uuid4().hex), turns, self.storage.visibility)
+        fields["metadata"] = {**TURN_MARK, **ancestors(path)}
+        write = new_write(owner_of(client), "append_turns", fields)
+        self.storage.guard.store(write, write.call_on(client), "a request with its answer")
 
     def remember_many(self, contents: list[str], *args: Any, **kwargs: Any) -> list[Record]:
         """`remember` for several texts, which are all stored when this returns."""
@@ -209,7 +204,9 @@ class MnemeshMemory(Memory):
                     filters=filters,
                     all_users=all_users,
                 )
-                answer = self.storage.guard.call(recall, "no memories were recalled for a search")
+                answer = self.storage.guard.call(
+                    owner_of(client), recall, "no memories were recalled for a search"
+                )
                 hits.update((hit.id, hit) for hit in (answer.hits if answer else ()))
         best = sorted(hits.values(), key=lambda hit: hit.score, reverse=True)[:limit]
         return [MemoryMatch(record=record_of(hit), score=hit.score) for hit in best]
@@ -238,7 +235,9 @@ class MnemeshMemory(Memory):
                 filters=filters,
                 exclude=[*prompt.shown],
             )
-            found = self.storage.guard.call(context, "no context was recalled for a prompt")
+            found = self.storage.guard.call(
+                owner_of(client), context, "no context was recalled for a prompt"
+            )
             if found is not None and found.text:
                 prompt.shown += [part.key for part in found.parts if part.key]
                 matches.append(_ContextMatch(record=Record(content=found.text), score=1.0))

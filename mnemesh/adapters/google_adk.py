@@ -41,6 +41,7 @@ from mnemesh.adapters.runs import (
     raising_hidden_errors,
     streaming,
 )
+from mnemesh.adapters.writes import new_write, owner_of
 from mnemesh.client import BlockingClient, Client, Hit, Refused
 from mnemesh.client.conversations import Use, setting
 
@@ -62,8 +63,8 @@ class MnemeshMemoryService(BaseMemoryService):
     """The memory of the client's agent.
 
     `preload_memory` gets a context of up to `max_tokens`, and any other search up to `limit`
-    (1 to 50) memories. While the node is down, runs go on without it and log a warning, unless
-    `strict`.
+    (1 to 50) memories. While the node is down, runs go on without it, and their writes wait in the
+    spool. With `strict` they fail instead.
 
     ADK's user is the end user. Since every ADK session needs one, `team_user` names the id that
     names no user; such a session acts for the user of the `mnemesh.conversation` or of the run
@@ -124,24 +125,20 @@ class MnemeshMemoryService(BaseMemoryService):
     ) -> None:
         turns = [_turn(event) for event in _without_rewound(events) if not event.partial]
         batches = [*_batches([each for each in turns if each["content"].strip()])]
-        append = partial(
-            client.api.append_turns,
-            session=key,
-            visibility=self._visibility,
-            metadata=metadata,
-            by_time=None if as_history else True,
-        )
-
-        async def store_all() -> None:
-            for batch in batches:
-                try:
-                    await append(messages=batch)
-                except Refused as error:
-                    # A batch from before an erasure is refused, but new turns may follow it.
-                    if error.code != "scope_erased" or batch is batches[-1]:
-                        raise
-
-        await self._guard.acall(store_all, f"new events of the session {key!r} were not stored")
+        fields = {
+            "session": key,
+            "visibility": self._visibility,
+            "metadata": metadata,
+            "by_time": None if as_history else True,
+        }
+        for batch in batches:
+            write = new_write(owner_of(client), "append_turns", {**fields, "messages": batch})
+            try:
+                await self._guard.astore(write, client, f"a part of the session {key!r}")
+            except Refused as error:
+                # A batch from before an erasure is refused, but new turns may follow it.
+                if error.code != "scope_erased" or batch is batches[-1]:
+                    raise
 
     async def add_memory(
         self,
@@ -154,16 +151,15 @@ class MnemeshMemoryService(BaseMemoryService):
         """Store the texts of some entries as notes."""
         with self._acting("store", user_id) as client:
             for number, entry in enumerate(memories, 1):
-                remember = partial(
-                    client.remember,
-                    _text(entry.content),
-                    who=entry.author,
-                    created_at=_moment(entry.timestamp),
-                    metadata={**(custom_metadata or {}), **entry.custom_metadata},
-                    visibility=self._visibility,
-                )
-                loss = f"entry {number} of {len(memories)} was not stored"
-                await self._guard.acall(remember, loss)
+                fields = {
+                    "content": _text(entry.content),
+                    "who": entry.author,
+                    "created_at": _moment(entry.timestamp),
+                    "metadata": {**(custom_metadata or {}), **entry.custom_metadata},
+                    "visibility": self._visibility,
+                }
+                write = new_write(owner_of(client), "remember", fields)
+                await self._guard.astore(write, client, f"entry {number} of {len(memories)}")
 
     async def search_memory(
         self, *, app_name: str, user_id: str, query: str
@@ -180,7 +176,9 @@ class MnemeshMemoryService(BaseMemoryService):
                 return await self._context(client, text, preloading)
         with self._acting("read", user_id) as client:
             recall = partial(client.recall, text, limit=self._limit)
-            answer = await self._guard.acall(recall, "no memories were recalled for a search")
+            answer = await self._guard.acall(
+                owner_of(client), recall, "no memories were recalled for a search"
+            )
         return SearchMemoryResponse(memories=[*map(_entry, answer.hits)] if answer else [])
 
     async def _context(self, client: Client, query: str, run: ToolContext) -> SearchMemoryResponse:
@@ -192,7 +190,9 @@ class MnemeshMemoryService(BaseMemoryService):
             session=key,
             own_turns=not _has_whole_history(run),
         )
-        found = await self._guard.acall(context, f"no context was recalled for the session {key!r}")
+        found = await self._guard.acall(
+            owner_of(client), context, f"no context was recalled for the session {key!r}"
+        )
         if found is None or not found.text:
             return SearchMemoryResponse()
         entry = MemoryEntry(content=Content(parts=[Part(text=found.text)]))

@@ -16,6 +16,7 @@ from typing import Any
 from mnemesh.adapters.acting import acting
 from mnemesh.adapters.common import requires
 from mnemesh.adapters.outages import OutageGuard
+from mnemesh.adapters.writes import owner_of
 from mnemesh.client import BlockingClient, RecallFilters
 
 with requires("langchain-core"):
@@ -69,7 +70,7 @@ class MnemeshRetriever(BaseRetriever):
         with self._acting(user_id) as client:
             recall = partial(client.recall, query, limit=limit, filters=self.filters)
             guard = OutageGuard(client, strict=self.strict)
-            answer = guard.call(recall, "no documents were recalled")
+            answer = guard.call(owner_of(client), recall, "no documents were recalled")
         if answer is None:
             return []
         return [

@@ -17,6 +17,7 @@ from mnemesh.client.exceptions import (
     NodeUnavailable,
     ProtocolError,
     Refused,
+    SpoolFull,
     UserRequired,
 )
 from mnemesh.client.projects import Project
@@ -75,6 +76,7 @@ __all__ = [
     "Refused",
     "Remembered",
     "Removal",
+    "SpoolFull",
     "StoredConversation",
     "Subscription",
     "UserRequired",

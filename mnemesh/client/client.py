@@ -322,6 +322,7 @@ class Client(ItemCalls, SessionCalls):
         facts: Mapping[str, Any] | None = None,
         hints: str | Iterable[str] = (),
         scrub: bool | None = None,
+        captured_at: Moment | None = None,
         user_id: str | None = None,
     ) -> Remembered:
         """Store a memory; it is committed when this returns.
@@ -347,6 +348,9 @@ class Client(ItemCalls, SessionCalls):
 
         `scrub`: remove credentials and `<private>` text, as you should from a note that a model has
         written. By default, only a memory of the type `turn` is scrubbed.
+
+        `captured_at`: the time of a call that may have waited in a queue. A forget or an erasure
+        since then wins.
         """
         if facts is not None and not isinstance(facts, Mapping):
             raise wrong_type("facts", "a dict", facts)
@@ -373,6 +377,7 @@ class Client(ItemCalls, SessionCalls):
             "replaces": id_texts(replaces, "replaces") or None,
             "facts": facts,
             "hints": as_tuple(hints, "hints") or None,
+            "captured_at": moment_text(captured_at, "captured_at"),
             "scrub": scrub,
         }
         result: dict[str, Any] = await self._invoke("remember", dict, fields)

@@ -41,6 +41,12 @@ class Closed(ClientError):
     code = "closed"
 
 
+class SpoolFull(ClientError):
+    """A write could be neither stored nor kept in the spool."""
+
+    code = "spool_full"
+
+
 class Refused(ClientError):
     """The node refused the request; `code` and `retryable` come from the node."""
 

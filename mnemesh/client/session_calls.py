@@ -2,7 +2,7 @@
 
     context = await client.context(question, session="chat-7")
     ...  # call the model with `context.text`
-    await client.append_turns("chat-7", [asked, answered], only_new=True)
+    await client.append_turns("chat-7", [asked, answered])
 
 `client.api` has these operations with all their options, and those that read sessions.
 """
@@ -127,15 +127,15 @@ class SessionCalls(ABC):
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
-        `messages` have the forms of `remember_messages`. With `only_new`, all of them are stored.
-        The client's own retries are safe; to repeat the call yourself, give an `idempotency_key`.
-        Without `only_new`, they may include history. If a message was edited or regenerated, the
-        stored turns from there on are superseded. `position`: that of the first message; without
-        it, the node compares the texts.
+        `messages` have the forms of `remember_messages`. A single exchange is always stored, and
+        with `only_new` any messages are. The client's own retries are safe; to repeat the call
+        yourself, give an `idempotency_key`. Otherwise they may include history. If a message was
+        edited or regenerated, the stored turns from there on are superseded. `position`: that of
+        the first message; without it, the node compares the texts.
         The node removes credentials and `<private>` text, unless `scrub` is False. The new turns
         expire after `ttl_s`, which is a number of seconds or a timedelta.
         """
-        if only_new and idempotency_key is None:
+        if position is None and idempotency_key is None:
             idempotency_key = uuid4().hex
         return await self.api.append_turns(
             session=session,

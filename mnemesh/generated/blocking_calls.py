@@ -120,6 +120,7 @@ class BlockingCalls(ABC):
         facts: Mapping[str, Any] | None = None,
         hints: str | Iterable[str] = (),
         scrub: bool | None = None,
+        captured_at: Moment | None = None,
         user_id: str | None = None,
     ) -> Remembered:
         """Store a memory; it is committed when this returns.
@@ -145,6 +146,9 @@ class BlockingCalls(ABC):
 
         `scrub`: remove credentials and `<private>` text, as you should from a note that a model has
         written. By default, only a memory of the type `turn` is scrubbed.
+
+        `captured_at`: the time of a call that may have waited in a queue. A forget or an erasure
+        since then wins.
         """
         return self._call(
             lambda client: client.remember(
@@ -170,6 +174,7 @@ class BlockingCalls(ABC):
                 facts=facts,
                 hints=hints,
                 scrub=scrub,
+                captured_at=captured_at,
                 user_id=user_id,
             )
         )
@@ -642,11 +647,11 @@ class BlockingCalls(ABC):
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
-        `messages` have the forms of `remember_messages`. With `only_new`, all of them are stored.
-        The client's own retries are safe; to repeat the call yourself, give an `idempotency_key`.
-        Without `only_new`, they may include history. If a message was edited or regenerated, the
-        stored turns from there on are superseded. `position`: that of the first message; without
-        it, the node compares the texts.
+        `messages` have the forms of `remember_messages`. A single exchange is always stored, and
+        with `only_new` any messages are. The client's own retries are safe; to repeat the call
+        yourself, give an `idempotency_key`. Otherwise they may include history. If a message was
+        edited or regenerated, the stored turns from there on are superseded. `position`: that of
+        the first message; without it, the node compares the texts.
         The node removes credentials and `<private>` text, unless `scrub` is False. The new turns
         expire after `ttl_s`, which is a number of seconds or a timedelta.
         """

@@ -261,21 +261,25 @@ class Operations:
         scrub: bool | None = None,
         imported: bool | None = None,
         by_time: bool | None = None,
+        captured_at: datetime | date | str | None = None,
+        hidden: Sequence[int] | None = None,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
         New messages, or a history that ends with them; system messages are left out.
 
-        `only_new` states that all messages are new, so the node compares and supersedes nothing. It
-        then recognises a retry only by its `idempotency_key`, which must be unique in the session.
-        With `by_time`, the messages may be any part of the conversation: the node stores those
-        whose text and `created_at` it does not know, and supersedes nothing. Otherwise, if a
-        message differs from the turn at its place, as after an edit, the turns from there on are
-        superseded. `position` is that of the first message; without it, the node guesses.
-        `entities` replaces the checkpoint. Credentials and `<private>` text are removed, unless
-        `scrub` is false. The other fields apply to each stored turn. Forgotten messages are left
-        out. So are those from before an erasure of their user or the deletion of their session,
-        unless they are `imported`.
+        `only_new` states that all messages are new, so the node compares and supersedes nothing. A
+        single exchange without `position` is new too. The node recognises a retry of either only by
+        its `idempotency_key`, which must be unique in the session. With `by_time`, the messages may
+        be any part of the conversation: the node stores those whose text and `created_at` it does
+        not know, and supersedes nothing. Otherwise, if a message differs from the turn at its
+        place, as after an edit, the turns from there on are superseded. `position` is that of the
+        first message; without it, the node guesses. `entities` replaces the checkpoint. Credentials
+        and `<private>` text are removed, unless `scrub` is false. The other fields apply to each
+        stored turn. Forgotten messages are left out. So are those from before an erasure of their
+        user or the deletion of their session, unless they are `imported`. `captured_at` is the time
+        of a call that may have waited in a queue. Messages without a time get it, and a forget or
+        an erasure since then wins. `hidden` is as for a context.
 
         Defaults: `scrub=True`.
         HTTP: `POST /api/sessions/append`. Access: remember.
@@ -301,6 +305,8 @@ class Operations:
                 "scrub": scrub,
                 "imported": imported,
                 "by_time": by_time,
+                "captured_at": captured_at,
+                "hidden": hidden,
             },
             is_read=False,
         )
@@ -3873,6 +3879,7 @@ class Operations:
         messages: Sequence[types.MessageInput] | None = None,
         facts: types.FactsInput | None = None,
         hints: Sequence[str] | None = None,
+        captured_at: datetime | date | str | None = None,
     ) -> types.NewMemory | types.DuplicateMemory | types.StoredChunks | types.StoredMessages:
         """Store a memory, a text in `chunks`, or `messages`; a duplicate raises its `seen_count`.
 
@@ -3916,6 +3923,7 @@ class Operations:
                 "messages": messages,
                 "facts": facts,
                 "hints": hints,
+                "captured_at": captured_at,
             },
             is_read=False,
         )

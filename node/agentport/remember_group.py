@@ -33,6 +33,7 @@ class _OneMemory(msgspec.Struct):
     messages: None = None
     facts: None = None
     hints: None = None
+    captured_at: None = None
 
 
 _one_memory: Final = msgspec.json.Decoder(_OneMemory)

@@ -157,12 +157,12 @@ def append(
 ) -> None:
     """Store the messages that a session does not have yet.
 
-    FILE, by default standard input, is a JSON array of chat messages: new ones with --only-new,
-    or else the whole history.
+    FILE, by default standard input, is a JSON array of chat messages: one new exchange, the whole
+    history, or any new messages with --only-new.
 
     \b
     Examples:
-      echo '[{"role": "user", "content": "Hello"}]' | mnemesh session append chat-7 --only-new
+      echo '[{"role": "user", "content": "Hello"}]' | mnemesh session append chat-7
       cat history.json | mnemesh session append chat-7
     """
     try:
@@ -174,7 +174,7 @@ def append(
         session=key,
         messages=messages,
         only_new=only_new or None,
-        idempotency_key=uuid4().hex if only_new else None,  # so that a retry stores nothing twice
+        idempotency_key=uuid4().hex,  # so that a retry stores nothing twice
         agent_id=agent,
         visibility="private" if private else None,
         scrub=scrub,

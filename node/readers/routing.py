@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from enum import Enum, auto
 from typing import Any, Final
 
@@ -14,6 +13,7 @@ from node.memory.writing.scrubbing import INLINE_CHARS
 from node.process.workspace import Workspace
 from node.search.mesh.default_reach import may_ask_by_default
 from node.services import Services
+from node.sessions.spool import file_names
 
 
 class Place(Enum):
@@ -98,7 +98,7 @@ def _may_hide_text(options: Options) -> bool:
 
 def _has_spooled_events(services: Services) -> bool:
     try:
-        return bool(os.listdir(Workspace(services.workspace.root).spool))  # noqa: PTH208
+        return bool(file_names(Workspace(services.workspace.root).spool))
     except OSError:
         return False
 

@@ -25,6 +25,7 @@ from node.process.workspace import Workspace
 from node.runtime import failover
 from node.runtime.app import sync_roster
 from node.services import Services
+from node.sessions.operations.spooled import make_write
 from node.upgrade.context import UpgradeContext
 from node.upgrade.steps import Stage, run_stage
 from node.workers.disk_space import WalLimit, check_free_space
@@ -139,7 +140,7 @@ def _loops(services: Services) -> list[Work]:
         workers.maps.run,  # computes UMAP projections
         workers.summary.run,  # writes MEMORY.md
         services.recall_log.run,
-        partial(services.spool.run, services.local.health),
+        partial(services.spool.run, services.local.health, partial(make_write, services)),
         partial(_follow_roster, services),
         partial(_restart_when_due, services.lifecycle),
         partial(_switch_model, services),

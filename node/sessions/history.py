@@ -8,8 +8,9 @@ With A B C D stored:
     E F, A B C D E F, or C D E F   each store E and F at the positions 4 and 5
     A B C X                        stores X at the position 3, and abandons D
 
-People and programs also repeat themselves. In doubt, a message is stored twice and no turn is
-abandoned. The exception is history that may have been removed, which must not return.
+People and programs also repeat themselves, so a single exchange is new, unless it completes the
+last one. In doubt, a message is stored twice and no turn is abandoned. The exception is history
+that may have been removed, which must not return.
 """
 
 from __future__ import annotations
@@ -85,6 +86,8 @@ class _Alignment:
         self._matcher = Matcher(stored, given, has_position=has_position)
         self._question = last_question(given)
         self._has_earlier_exchange = any(each.is_users for each in given[: last_exchange(given)])
+        # A history that leaves out the replies would look like one long question.
+        self._has_reply = not all(each.is_users or each.is_attached for each in given)
 
     # --- where the messages belong -----------------------------------------------------------
 
@@ -112,15 +115,23 @@ class _Alignment:
         """The same for messages without a position."""
         end = self._stored.end
         found = [(Match(0, end), end)]
+        is_lone = self._is_lone_exchange()
         for start in self._matcher.starts():
             match = self._matcher.longest_from(start)
-            if not match.equal:
+            is_unfinished = match.position == end and match.length < len(self._given)
+            if not match.equal or (is_lone and not is_unfinished):
                 continue
             if self._continues(start, match) or self._is_edit(start, match):
                 found.append((match, match.position))
             elif self._is_beyond_chance(match):
                 found.append((match, end))
         return max(found, key=lambda each: self._rank(each[0]))
+
+    def _is_lone_exchange(self) -> bool:
+        """Whether the messages are one exchange, with no time by which a repeat could be told."""
+        if last_exchange(self._given, joins_questions=self._has_reply):
+            return False
+        return all(each.said_ms is None for each in self._given)
 
     def _rank(self, match: Match) -> tuple[int, ...]:
         """Prefer the match that covers the history, recognises most, and abandons least."""
@@ -211,9 +222,7 @@ class _Alignment:
         is_anchored = "known" in match.fates() if match.length else self._has_position
         if is_anchored and before and before.follows_erasure and not self._turns_after(match):
             return 0
-        # A history that leaves out the replies would look like one long question.
-        has_reply = not all(each.is_users or each.is_attached for each in self._given)
-        return last_exchange(self._given, joins_questions=has_reply or stored.gets_only_new)
+        return last_exchange(self._given, joins_questions=self._has_reply or stored.gets_only_new)
 
     def _fits_gap(self, match: Match, index: int) -> bool:
         """Whether a message of the history would fall into a gap."""

@@ -31,13 +31,18 @@ from storage.rows.memory.sessions import SessionKey
 KEY_CHARS: Final = 32
 
 
-def with_keys(turns: Sequence[Turn], session: str, idempotency_key: str) -> list[Turn]:
-    """The turns of a call, each with its key. The call's key counts only within its session."""
+def with_keys(
+    turns: Sequence[Turn], session: str, idempotency_key: str, *, only_new: bool
+) -> list[Turn]:
+    """The turns of a call, each with its key; of a history, only the last one gets a key.
+
+    The call's key counts only within its session.
+    """
     digest = sha256(json.dumps([session, idempotency_key]).encode()).hexdigest()[:KEY_CHARS]
-    return [
-        structs.replace(turn, idempotency_key=f"{digest}:{index}")
-        for index, turn in enumerate(turns)
-    ]
+    keyed = [*turns]
+    for index in range(0 if only_new else max(len(turns) - 1, 0), len(turns)):
+        keyed[index] = structs.replace(turns[index], idempotency_key=f"{digest}:{index}")
+    return keyed
 
 
 async def place(

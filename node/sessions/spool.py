@@ -1,19 +1,20 @@
-"""Stores the events that hooks leave in the spool folder of the workspace; see `mnemesh/hook.py`.
+"""Stores what hooks and adapters leave in the spool folder of the workspace.
 
-Hooks write every event there, whether or not the node runs, so there is one path and one order. A
-file is deleted after its commit. If the node stops in between, the turn is recognised by its time.
+Hooks write every event there, whether or not the node runs, so there is one path and one order; see
+`mnemesh/hook.py`. Adapters leave the writes that have failed; see `mnemesh/adapters/spool.py`. A
+file is deleted after its commit. If the node stops in between, the write is recognised as a retry.
 """
 
 from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
-from typing import Final, Literal
+from typing import Any, Final, Literal, TypeAlias
 
 import msgspec
 import trio
@@ -22,6 +23,7 @@ from erasure.tier_registry import ExternalTier, Target
 from erasure.user_holdings import SpooledUser
 from mnemesh.assistants import progress
 from mnemesh.hook import pieces
+from mnemesh.spool import MAX_AGE_DAYS, REJECTED
 from node.agents.directory import AgentDirectory
 from node.agents.user_guard import UserGuard
 from node.memory.context import WriteContext
@@ -34,11 +36,9 @@ from node.process.workspace import Workspace
 from node.sessions.store import Sessions, session_key
 from storage.durable_files import sync_folder
 from storage.errors import (
-    InvalidInput,
     MnemeshError,
     NotFound,
     ScopeErased,
-    Tombstoned,
     Unavailable,
 )
 from storage.filters import REPOSITORY, Filters
@@ -55,23 +55,38 @@ REWATCH_S: Final = 60.0
 """Seconds after which the folder is watched anew, in case it was replaced."""
 CATCH_UP_S: Final = 0.25
 """How long a read waits for events that are not stored yet."""
-MAX_EVENT_AGE: Final = timedelta(days=30)
+MAX_EVENT_AGE: Final = timedelta(days=MAX_AGE_DAYS)
 """How long an event that cannot be stored is tried again."""
 ABANDONED_AFTER: Final = timedelta(minutes=1)
 """The age at which an unfinished file is taken for that of a hook that was killed."""
 RETRY_S: Final = 30.0
-_NAME: Final = re.compile(r"(\d{20})-\d+\.(json|part)")
+_NAME: Final = re.compile(r"\d{20}-[0-9a-f-]+\.(json|part)")
+"""That of a file for the node. One that ends in `-token` waits for the host that has the token."""
 
 
 class Owned(msgspec.Struct, frozen=True, kw_only=True):
-    """What every file of a hook says about its owner."""
+    """What every file of a hook or an adapter says about its owner."""
 
     agent_id: str | None = None
     user_id: str | None = None
 
 
+class Write(Owned, frozen=True):
+    """The content of an adapter's file: an operation with its other fields."""
+
+    operation: Literal["append_turns", "remember"]
+    fields: dict[str, Any]
+    project: str | None = None
+    """The project in which a host expects its agent."""
+
+    @property
+    def lane(self) -> object:
+        """The same for all files that must stay in order."""
+        return self.agent_id, self.user_id
+
+
 class Event(Owned, frozen=True):
-    """The content of a file; a `summary` without text only says that the model's window is new."""
+    """The content of a hook's file; a `summary` without text only says that the window is new."""
 
     kind: Literal["start", "user", "script", "assistant", "retract", "summary", "end"]
     session: str
@@ -83,6 +98,14 @@ class Event(Owned, frozen=True):
     """A `retract` forgets what the session has stored since this time."""
     said_ms: int | None = None
     """The time of a turn in the transcript, if the hook has read it there."""
+
+    @property
+    def lane(self) -> object:
+        """As for `Write`."""
+        return self.session
+
+
+MakeWrite: TypeAlias = Callable[[Write], Awaitable[None]]
 
 
 class Spool:
@@ -102,11 +125,13 @@ class Spool:
         self._user_guard = user_guard
         self._own_agent = own_agent
         self._storing = trio.Lock()
-        self._waiting: dict[str, tuple[str, MnemeshError]] = {}
-        """The files that could not be stored, each with its session and the reason."""
+        self._make_write: MakeWrite | None = None
+        self._waiting: dict[str, tuple[object, MnemeshError]] = {}
+        """The files that could not be stored, each with its lane and the reason."""
 
-    async def run(self, health: Health) -> None:
+    async def run(self, health: Health, make_write: MakeWrite) -> None:
         """Store new events, and try the waiting ones again from time to time, until cancelled."""
+        self._make_write = make_write
         repeat = partial(every, health=health, first_after=0.0)
         follow = partial(follow_folder, self._folder, partial(self._store_new, health), REWATCH_S)
         async with trio.open_nursery() as nursery:
@@ -159,7 +184,7 @@ class Spool:
     async def _store_until(self, deadline: float) -> None:
         names = file_names(self._folder)
         self._waiting = {name: self._waiting[name] for name in self._waiting.keys() & names}
-        blocked = dict(self._waiting.values())  # the events of a session stay in order
+        blocked = dict(self._waiting.values())  # the events of a lane stay in order
         for name in names:
             if trio.current_time() >= deadline:
                 return
@@ -169,26 +194,33 @@ class Spool:
                 continue
             event = await trio.to_thread.run_sync(read_event, path)
             if event is None:
-                log.warning("an unreadable event of a hook was deleted")
-            elif error := blocked.get(event.session) or await self._try_to_store(
+                log.warning("an unreadable file in the spool was deleted")
+            elif error := blocked.get(event.lane) or await self._try_to_store(
                 event, written_at(name)
             ):
                 if age < MAX_EVENT_AGE:
-                    self._waiting[name] = (event.session, error)
-                    blocked[event.session] = error
+                    self._waiting[name] = (event.lane, error)
+                    blocked[event.lane] = error
                     continue
-                log.warning("an event of a hook was deleted after 30 days: %s", error)
+                log.warning(
+                    "a write was deleted after %d days in the spool: %s", MAX_AGE_DAYS, error
+                )
             path.unlink(missing_ok=True)
 
-    async def _try_to_store(self, event: Event, at: datetime) -> MnemeshError | None:
+    async def _try_to_store(self, event: Event | Write, at: datetime) -> MnemeshError | None:
         """Store an event; returns the error if another attempt could succeed."""
         now = self._context.now()
         try:
-            await self._apply(event, at if at < now + MAX_AHEAD else now)  # the clock was set back
-        except (ScopeErased, Tombstoned, InvalidInput) as error:
-            log.warning("an event of a hook was refused: %s", error)
+            if isinstance(event, Write):
+                if self._make_write is None:
+                    raise Unavailable("the node is starting")
+                await self._make_write(event)
+            else:  # the clock may have been set back
+                await self._apply(event, at if at < now + MAX_AHEAD else now)
         except MnemeshError as error:
-            return error
+            if error.code not in REJECTED:
+                return error
+            log.warning("a write from the spool was refused: %s", error)
         return None
 
     async def _apply(self, event: Event, at: datetime) -> None:
@@ -250,10 +282,13 @@ def written_at(name: str) -> datetime:
     return EPOCH + timedelta(milliseconds=int(name[:20]) // 1_000_000)
 
 
-def read_event(path: Path) -> Event | None:
+def read_event(path: Path) -> Event | Write | None:
     """None for a file that is incomplete or gone."""
     try:
-        return msgspec.json.decode(path.read_bytes(), type=Event)
+        content = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
+        if "operation" in content:
+            return msgspec.convert(content, Write)
+        return msgspec.convert(content, Event)
     except (FileNotFoundError, msgspec.DecodeError):
         return None
 
@@ -261,9 +296,9 @@ def read_event(path: Path) -> Event | None:
 def spool_tier(
     workspace: Workspace, agents: AgentDirectory, own_agent: Callable[[], str]
 ) -> ExternalTier:
-    """The files of hooks from before an erasure's fence that belong to its agent, project or user.
+    """The files from before an erasure's fence that belong to its agent, project or user.
 
-    These are the spooled events, and what the hook keeps about each session.
+    These are those in the spool, and what the hook keeps about each session.
     """
     progress_folder = workspace.root / progress.FOLDER
 
@@ -287,7 +322,7 @@ def spool_tier(
         return target.whole_scope and scope.id in (agent.id, agent.project_id)
 
     def found(target: Target) -> list[str]:
-        paths = [workspace.spool / name for name in file_names(workspace.spool)]
+        paths = [*workspace.spool.glob("[0-9]" * 20 + "-*")]
         paths += progress_folder.glob("*")
         return [path.name for path in paths if belongs(target, path)]
 

@@ -19,9 +19,10 @@ from node.memory.context import WriteContext
 from node.memory.forget import checked_filters, forget_matching
 from node.memory.writing.drafts import MAX_LABEL, Draft
 from node.memory.writing.late_writes import marks_of
+from node.memory.writing.queued_writes import forgotten_since, mark_filters
 from node.memory.writing.remember import MAX_BATCH, Turn, remember, turn_drafts
 from node.sessions import dated_turns, new_turns, summaries
-from node.sessions.conversation import Fate
+from node.sessions.conversation import Fate, Message, last_exchange
 from node.sessions.endings import Endings, Guess
 from node.sessions.history import Continuation, sends_only_new
 from node.sessions.stored_history import Comparison, compare, message_of
@@ -29,7 +30,7 @@ from node.sessions.turn_commits import TurnCommits
 from node.sessions.wordings import AS_GIVEN, Wordings
 from storage.content import normal_label
 from storage.conversations import LONGEST_SILENCE
-from storage.errors import InvalidInput, NotFound, ScopeErased
+from storage.errors import InvalidInput, NotFound, ScopeErased, Tombstoned
 from storage.filters import REPOSITORY, Filters, repository_of
 from storage.metadata import metadata_text
 from storage.model import AgentProfile, Hlc, Memory, MemoryId, Visibility
@@ -174,6 +175,7 @@ class Sessions:
         position: int | None = None,
         harness: str | None = None,
         imported: bool = False,
+        queued_at: datetime | None = None,
     ) -> Appended:
         """Store the turns that the session does not have yet, and start it if necessary.
 
@@ -182,6 +184,9 @@ class Sessions:
         idempotency keys it knows, and with `by_time` those with the same text and time. Unless they
         are `imported` on purpose, turns from before an erasure of their user, agent or project are
         left out. Raises ScopeErased if that leaves none, and as `remember` does.
+
+        `queued_at` is the time of a call that may have waited. The turns that have none get it, and
+        those that a forget since then covers are left out. Raises Tombstoned if that leaves none.
         """
         context = self._context
         turns = [turn for turn in turns if turn.text.strip()]
@@ -191,15 +196,18 @@ class Sessions:
         turns = turns[erased:]
         position = None if position is None else position + erased
         if not imported:  # an erasure may still overtake the commit
-            times = [turn.created_at for turn in turns if turn.created_at]
-            draft = replace(draft, captured_at=min(times, default=None))
-        draft = replace(draft, sequence=key.key, abandons=True)
+            times = [queued_at, *(turn.created_at for turn in turns)]
+            draft = replace(draft, captured_at=min(filter(None, times), default=None))
+        draft = replace(draft, sequence=key.key, abandons=True, created_at=queued_at)
+        is_history = not (only_new or by_time)
+        sent_count = len(turns)
+        if queued_at is not None and turns:
+            turns = await self._not_forgotten_since(queued_at, draft, turns, is_history=is_history)
         given = [message_of(turn) for turn in turns]
-        at = (turns[-1].created_at if turns else None) or context.now()
+        at = (turns[-1].created_at if turns else None) or queued_at or context.now()
         activity = Activity(key, at, _harness_name(harness), 0)
         async with self.lock(key):
             done = None
-            is_history = not (only_new or by_time)
             guess = self._endings.take_guess(key, given, position) if is_history else None
             if guess is not None and len(guess.new) <= MAX_BATCH:
                 done = await self._append_as_guessed(activity, draft, turns, guess)
@@ -230,7 +238,15 @@ class Sessions:
                     )
                 else:
                     found = await context.db.read(
-                        compare, context, key, draft, given, wordings, position, imported=imported
+                        _place_history,
+                        context,
+                        key,
+                        draft,
+                        given,
+                        wordings,
+                        position,
+                        turns[-1].idempotency_key if turns else None,
+                        imported=imported,
                     )
                 done = await self._append_as_compared(activity, draft, turns, found)
                 if done is None:
@@ -241,7 +257,20 @@ class Sessions:
                 elif not found.has_removals:  # else every guess would fail
                     self._endings.note(key, done.session.next_position, given[-1])
         done.fates["erased"] += erased
+        done.fates["forgotten"] += sent_count - len(turns)
         return done
+
+    async def _not_forgotten_since(
+        self, at: datetime, draft: Draft, turns: Sequence[Turn], *, is_history: bool
+    ) -> list[Turn]:
+        """The turns that no forget since `at` covers. Of a history, the last exchange counts."""
+        context = self._context
+        first = last_exchange([message_of(turn) for turn in turns]) if is_history else 0
+        drafts = turn_drafts(draft, turns[first:], draft.sequence or "", 0)
+        covered = await context.db.read_committed(forgotten_since, context, drafts, at)
+        if len(covered) == len(drafts):
+            raise Tombstoned("these messages were forgotten while they were waiting")
+        return [turn for index, turn in enumerate(turns) if index - first not in covered]
 
     async def add_at_end(
         self, key: SessionKey, draft: Draft, turns: Sequence[Turn], harness: str
@@ -407,9 +436,13 @@ class Sessions:
 
         Raises NotFound.
         """
+        filters = Filters(sequence=key.key)
         async with self.lock(key):
-            session = await self.get(key)
-            filters = Filters(sequence=key.key)
+            try:
+                session = await self.get(key)
+            except NotFound:  # its first turns may wait in a spool
+                await mark_filters(self._context, agent, filters)
+                raise
             count = await forget_matching(self._context, agent, filters, actor=actor)
             await self._context.db.transact(self._delete, agent, session, filters)
         return count
@@ -451,6 +484,30 @@ def _harness_name(harness: str | None) -> str | None:
 
 def _captured(key: SessionKey, at: datetime) -> EarlierRow:
     return EarlierRow.captured(key.agent_id, key.project_id, key.user_id, at)
+
+
+async def _place_history(
+    tx: Tx,
+    context: WriteContext,
+    key: SessionKey,
+    draft: Draft,
+    given: Sequence[Message],
+    wordings: Wordings,
+    position: int | None,
+    last_key: str | None,
+    *,
+    imported: bool,
+) -> Comparison:
+    """As `compare`, unless the idempotency key of the last message shows the call to be a retry."""
+    if last_key is not None:
+        unseen = replace(draft, seen=None)  # `compare` decides whether a first attempt is late
+        last = await new_turns.place(
+            tx, context, key, unseen, given[-1:], wordings, [last_key], imported=True
+        )
+        (fate,) = last.continuation.fates
+        if fate != "new":
+            return Comparison(last.end, Continuation([fate] * len(given), len(given), last.end))
+    return await compare(tx, context, key, draft, given, wordings, position, imported=imported)
 
 
 async def _rewind(tx: Tx, key: SessionKey, session_mark: bytes, position: int) -> list[MemoryId]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import islice
+from itertools import compress, islice
 from typing import Final, NamedTuple
 
 from node.memory.context import WriteContext
@@ -12,7 +12,7 @@ from node.memory.writing import writer
 from node.memory.writing.drafts import Draft, PreparedDraft, prepare
 from node.memory.writing.late_writes import marks_of
 from node.memory.writing.remember import has_long, long_text_lock, merged_results
-from node.memory.writing.writer import Outcome
+from node.memory.writing.writer import KeyReused, Outcome, RememberResult
 from node.sessions.endings import Guess
 from storage.group_commit import CommitItem, GroupCommit
 from storage.memory_changes import MemoryChanges
@@ -69,6 +69,8 @@ class TurnCommits:
             append = _Append(activity, list(prepared.values()), guess)
             item: CommitItem[_Append, _Result] = CommitItem(append, is_dropped=lambda: False)
             await commits.submit([item], self._commit, self._publish)
+            if guess is not None and isinstance(item.error, KeyReused):
+                return None
             if item.error is not None:
                 raise item.error
             if item.result is None:
@@ -88,6 +90,10 @@ class TurnCommits:
             return _Committed(appends, [None] * len(appends), [])
         drafts = [draft for each in accepted for draft in each.drafts]
         outcomes, announced = await writer.store_batch(tx, self._context, drafts, whole=True)
+        guessed = (each.guess is not None for each in accepted for _ in each.drafts)
+        for outcome in compress(outcomes, guessed):
+            if isinstance(outcome, RememberResult) and outcome.deduped:
+                raise KeyReused("the call is a retry", outcome.memory.id)
         rows = iter(await sessions.open_sessions(tx, [each.activity for each in accepted]))
         await self._context.deliveries.deliver(tx, announced)
         found = [next(rows) if is_right else None for is_right in are_right]

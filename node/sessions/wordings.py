@@ -83,6 +83,8 @@ def storable_turns(
         if done.text:
             text = shortened(done.text, turn.role, max_bytes)
             turns.append(structs.replace(turn, text=text, digest=masked))
+        if masked is not None:  # a spool has such a reply without its repetitions
+            present[digest(done.text, turn.role)] = masked
         for other in _forms(turn.text, done):
             if other != done.text:
                 own = masked or (digest(done.text, turn.role) if done.text else None)

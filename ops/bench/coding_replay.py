@@ -99,9 +99,9 @@ def _patient_hook(folder: Path) -> Iterator[_Clock]:
     def spool(workspace: str, event: dict[str, Any]) -> None:
         # The node would delete an unfinished file with an old date, so it is written elsewhere.
         write_event(str(folder), event)
-        (written,) = (folder / hook.SPOOL).iterdir()
-        Path(workspace, hook.SPOOL).mkdir(parents=True, exist_ok=True)
-        waiting = written.rename(Path(workspace, hook.SPOOL, written.name))
+        (written,) = (folder / hook.FOLDER).iterdir()
+        Path(workspace, hook.FOLDER).mkdir(parents=True, exist_ok=True)
+        waiting = written.rename(Path(workspace, hook.FOLDER, written.name))
         deadline = time.monotonic() + PATIENCE_S
         while waiting.exists():
             if time.monotonic() > deadline:

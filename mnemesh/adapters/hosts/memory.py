@@ -6,11 +6,12 @@ from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
-from mnemesh.adapters.common import query_of, session_key, warn
+from mnemesh.adapters.common import log, query_of, session_key, warn
 from mnemesh.adapters.hosts.repeats import keys_of_known_parts
 from mnemesh.adapters.hosts.settings import Settings
 from mnemesh.adapters.outages import OutageGuard
-from mnemesh.client import BlockingClient, ClientError, InvalidArgument, Refused
+from mnemesh.adapters.writes import Owner, exchange_fields, new_write
+from mnemesh.client import BlockingClient, ClientError, Refused, SpoolFull
 from mnemesh.client.conversations import without_user
 
 T = TypeVar("T")
@@ -42,19 +43,20 @@ class HostMemory:
         self._node = BlockingClient(
             settings.address, token=settings.token, fingerprint=settings.fingerprint
         )
-        self._guard = OutageGuard(self._node, strict=True)
+        self._guard = OutageGuard(self._node, strict=False)
         self._agent: BlockingClient | None = None
 
     def call(self, user_id: str | None, work: Callable[[BlockingClient], T]) -> T:
         """Run `work` with the client for a user, or for nobody. Raises ClientError."""
+        return self._guard.required(
+            Owner(self._agent_name, user_id), partial(self._run, user_id, work)
+        )
 
-        def run() -> T:
+    def _run(self, user_id: str | None, work: Callable[[BlockingClient], T]) -> T:
+        try:
             with without_user():
                 agent = self._agent = self._agent or self._find_or_create()
                 return work(agent if user_id is None else agent.for_user(user_id))
-
-        try:
-            return self._guard.required(run)
         except ClientError:
             self._agent = None  # it may have been erased, or be missing from a restored backup
             raise
@@ -66,7 +68,7 @@ class HostMemory:
             if error.code not in ("conflict", "forbidden"):
                 raise
             text = NO_AGENT.format(agent=self._agent_name, project=self._project_name)
-            raise InvalidArgument(text) from error
+            raise Refused(error.code, text) from error
 
     def context(
         self,
@@ -106,17 +108,18 @@ class HostMemory:
             return PromptContext()
 
     def store(self, user_id: str, session: str, turns: Sequence[dict[str, str]]) -> list[str]:
-        """Add turns to a session. Returns their ids."""
-
-        def append(user: BlockingClient) -> list[str]:
-            key = session_key(session)
-            return user.append_turns(key, turns, only_new=True, visibility=self.visibility).ids
-
+        """Add turns to a session. Returns their ids, or none if they wait in the spool."""
+        fields = exchange_fields(session_key(session), turns, self.visibility)
+        owner = Owner(self._agent_name, user_id)
+        write = new_write(owner, "append_turns", fields, self._project_name)
+        send = partial(self._run, user_id, lambda user: write.call_on(user)().ids)
         try:
-            return self.call(user_id, append)
+            return self._guard.store(write, send, "an exchange") or []
+        except SpoolFull as error:
+            log.error("mnemesh: %s", error)
         except ClientError as error:
             warn(f"an exchange was not stored ({error})")
-            return []
+        return []
 
     def close(self) -> None:
         self._node.close()

@@ -29,8 +29,10 @@ from node.api.operation import Call, operation
 from node.api.results import Omittable, Result
 from node.api.route import Reply, Route
 from node.memory import forget as forgetting
+from node.memory.context import WriteContext
 from node.memory.forget import (
     MAX_IDS,
+    checked_filters,
     count_matching,
     forget_matching,
     soft_delete,
@@ -39,6 +41,7 @@ from node.memory.forget import (
 from node.memory.operations.reads import GetInput
 from node.memory.operations.results import ChangedMemory, HitInfo, changed_memory, hit_info
 from node.memory.reads import present_ids
+from node.memory.writing.queued_writes import mark_filters
 from node.search import recall as searching
 from node.search.operations.recall import OwnFilters, recall, resolve_filters
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
@@ -185,7 +188,8 @@ async def forget(call: Call, given: DeletionInput) -> Deletion:
     """Remove memories permanently, here and at every peer."""
     agent = call.agent(given.agent_id)
     if given.query is not None or given.filters is not None:
-        return await _delete_matching(call, agent, given, forget_matching, with_deleted=True)
+        await call.services.spool.catch_up()
+        return await _delete_matching(call, agent, given, _forget_with_queued, with_deleted=True)
     ids = await _ids(call, agent, given)
     _tell_hooks(call, agent)
     result = await forgetting.forget(
@@ -195,6 +199,15 @@ async def forget(call: Call, given: DeletionInput) -> Deletion:
     # `gone` includes memories derived from the requested ones.
     done = tuple(each for each in dict.fromkeys((*ids, *result.gone)) if each not in already)
     return DeletionResult(done, result.already, result.kept)
+
+
+async def _forget_with_queued(
+    context: WriteContext, agent: AgentProfile, filters: Filters, **options: Any
+) -> int:
+    """As `forget_matching`, and also for the matching writes that still wait in a spool."""
+    checked_filters(agent, filters)
+    await mark_filters(context, agent, filters)
+    return await forget_matching(context, agent, filters, **options)
 
 
 def _recovered(call: Call, given: GetInput, memory: Memory) -> Reply[ChangedMemory]:

@@ -61,6 +61,7 @@ from node.memory.operations.results import (
 from node.memory.reads import present_ids
 from node.memory.writing import remember as remembering
 from node.memory.writing.drafts import Draft
+from node.memory.writing.queued_writes import queued_note
 from node.memory.writing.remember import (
     MAX_BATCH,
     Chunked,
@@ -239,6 +240,8 @@ class RememberInput(MemoryInput):
     ) = None
     facts: FactsInput | None = None
     hints: Hints | None = None  # questions that it answers; a recall with their words finds it
+    # The time of a call that may have waited in a queue. A forget or an erasure since then wins.
+    captured_at: Timestamp = None
 
 
 def _item_or_error(value: object, validate: Callable[[object], object]) -> object:
@@ -425,6 +428,9 @@ def _remembered(
 )
 async def remember(call: Call, given: RememberInput) -> Stored:
     """Store a memory, a text in `chunks`, or `messages`; a duplicate raises its `seen_count`."""
+    is_one_text = not (given.messages or given.chunks or given.facts or given.hints)
+    if given.captured_at is not None and not is_one_text:
+        raise InvalidInput("captured_at cannot be combined with messages, chunks, facts or hints")
     if given.messages is not None:
         return await _remember_messages(call, given, given.messages)
     draft = make_draft(call, given)
@@ -438,6 +444,8 @@ async def remember(call: Call, given: RememberInput) -> Stored:
     if facts.entities or facts.claims or facts.links or given.hints:
         return await _remember_facts(call, given, draft, facts)
     (draft,) = await call.services.scrubbing.drafts([draft])
+    if given.captured_at is not None:
+        draft = await queued_note(call.services.writing, draft, given.captured_at)
     result = await remembering.remember(call.services.writing, draft)
     count_deduped(call, [result])
     return _with_scrubbed(result, draft)

@@ -6,14 +6,16 @@ A session's key is in the body or the query and not in the path, since keys ofte
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
 from typing import Annotated, Final
 
 from msgspec import UNSET, structs
+from pydantic import Field
 
 from mnemesh.client.chat import is_shortened
+from mnemesh.repeats import MAX_HIDDEN
 from node.access.tokens import Permission
 from node.api.inputs import (
     MAX_OFFSET,
@@ -87,8 +89,9 @@ class StartInput(SessionName):
 class AppendInput(SessionName):
     """New messages, or a history that ends with them; system messages are left out.
 
-    `only_new` states that all messages are new, so the node compares and supersedes nothing. It
-    then recognises a retry only by its `idempotency_key`, which must be unique in the session.
+    `only_new` states that all messages are new, so the node compares and supersedes nothing. A
+    single exchange without `position` is new too. The node recognises a retry of either only by its
+    `idempotency_key`, which must be unique in the session.
     With `by_time`, the messages may be any part of the conversation: the node stores those whose
     text and `created_at` it does not know, and supersedes nothing.
     Otherwise, if a message differs from the turn at its place, as after an edit, the turns from
@@ -97,6 +100,8 @@ class AppendInput(SessionName):
     is false. The other fields apply to each stored turn.
     Forgotten messages are left out. So are those from before an erasure of their user or the
     deletion of their session, unless they are `imported`.
+    `captured_at` is the time of a call that may have waited in a queue. Messages without a time get
+    it, and a forget or an erasure since then wins. `hidden` is as for a context.
     """
 
     harness: Label | None = None
@@ -113,6 +118,8 @@ class AppendInput(SessionName):
     scrub: bool = True
     imported: bool = False
     by_time: bool = False
+    captured_at: Timestamp = None
+    hidden: Annotated[list[int], Field(max_length=MAX_HIDDEN)] = field(default_factory=list)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -273,8 +280,8 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
         raise InvalidInput("only_new and position cannot be combined: new messages go to the end")
     if given.by_time and (given.only_new or given.position is not None):
         raise InvalidInput("by_time cannot be combined with only_new or position")
-    if given.idempotency_key is not None and not given.only_new:
-        raise InvalidInput("idempotency_key needs only_new: a history is recognised by its texts")
+    if given.by_time and given.idempotency_key is not None:
+        raise InvalidInput("by_time needs no idempotency_key: a message is recognised by its time")
     key = session_key(call.agent(given.agent_id), given.session)
     common = MemoryInput(
         content="",
@@ -291,12 +298,13 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
     scrubbed = [Scrubbed(turn.text, turn.text) for turn in sent]
     if given.scrub:
         said = [Said(turn.text, turn.role) for turn in sent]
-        scrubbed = await call.services.scrubbing.messages(place_of(draft, key.key), said)
+        conversation = place_of(draft, key.key)
+        scrubbed = await call.services.scrubbing.messages(conversation, said, given.hidden)
     writing = call.services.writing
     mask = partial(marks_of(writing, key.agent_id, key.user_id).masked, size=FIELD_DIGEST)
     turns, wordings = storable_turns(sent, scrubbed, writing.settings.max_bytes, mask)
     if given.idempotency_key is not None:
-        turns = new_turns.with_keys(turns, key.key, given.idempotency_key)
+        turns = new_turns.with_keys(turns, key.key, given.idempotency_key, only_new=given.only_new)
     done = await call.services.sessions.append(
         key,
         draft,
@@ -307,6 +315,7 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
         position=given.position,
         harness=given.harness,
         imported=given.imported,
+        queued_at=given.captured_at and min(given.captured_at, writing.now()),
     )
     if given.entities is not None:
         await call.services.db.transact(sessions.set_checkpoint, done.session.id, given.entities)

@@ -6,7 +6,7 @@ import json
 
 import msgspec
 
-from mnemesh.hook import SPOOL
+from mnemesh import spool
 from ops.conformance.assistants.sandbox import Sandbox
 from ops.conformance.assistants.waiting import wait_until
 
@@ -22,8 +22,8 @@ class Turn(msgspec.Struct, frozen=True):
 
 def wait_until_stored(sandbox: Sandbox) -> None:
     """Wait until the node has taken all that the hooks have left for it."""
-    spool = sandbox.home / ".mnemesh" / SPOOL
-    wait_until(lambda: not any(spool.glob("*.json")), "the node to empty its spool")
+    folder = sandbox.home / ".mnemesh" / spool.FOLDER
+    wait_until(lambda: not any(folder.glob("*.json")), "the node to empty its spool")
 
 
 def stored_turns(sandbox: Sandbox, agent: str = "default") -> list[Turn]:

@@ -3,14 +3,24 @@ import { environment, workspaceNode } from "#local";
 import { actingUser, checkMissingUser, hasOutlivedBlock, isWithoutUser, mayHaveLostBlock, VISITOR } from "./conversation.js";
 import { InvalidArgument } from "./errors.js";
 import { ROUTES, WATCH_ROUTE } from "./generated/routes.js";
+import { SPOOL } from "./generated/spool.js";
 import type * as types from "./generated/types.js";
 import { Project as GenericProject, unlessAbsent } from "./project.js";
 import { type CallOptions, type Fields, present, request, type Route, type Use } from "./request.js";
+import { type Destination, keepers, stamped, type Write } from "./spool.js";
 import { type Target, Transport } from "./transport.js";
 import { type Delivery, type RemovalNotice, Watch, type WatchOptions } from "./watch.js";
 
 /** Writes whose result has a stored text, which code that has outlived its block must not get. */
 const RETURN_SUMMARY = ["startSession", "endSession"];
+/** The operations that can wait in a spool, by their methods. */
+const WRITES = new Map<string, Write["operation"]>([
+  ["appendTurns", "append_turns"],
+  ["remember", "remember"],
+]);
+
+/** How the spool of an `OutageGuard` reaches the node of a client. */
+export let destinationOf: (client: Mnemesh) => Destination;
 
 export interface ClientOptions {
   /** The node's address, or those of several of its processes. Default: MNEMESH_URL, else the workspace's node. */
@@ -65,7 +75,7 @@ export class Mnemesh {
       async (fields: Fields = {}, { signal }: CallOptions = {}) => {
         const completed = this.#completed(name, route, fields);
         const isLateAndUnnamed = !this.#user && fields.user_id == null && hasOutlivedBlock();
-        const result = await this.#transport.send(request(route, completed), signal);
+        const result = await this.#send(name, route, completed, signal);
         return isLateAndUnnamed && RETURN_SUMMARY.includes(name) ? { ...(result as object), summary: null } : result;
       },
     ]);
@@ -171,15 +181,15 @@ export class Mnemesh {
   }
 
   /**
-   * Stores the messages that a session does not have yet: pass new ones with `only_new`, or the whole history.
-   * The client's own retries are safe; to repeat a call with `only_new` yourself, give an `idempotency_key`.
+   * Stores the messages that a session does not have yet: one exchange, the whole history, or any new ones with
+   * `only_new`. The client's own retries are safe; to repeat a call yourself, give an `idempotency_key`.
    */
   async appendTurns(
     session: string,
     messages: readonly types.ChatMessage[],
     { signal, ...fields }: Options<types.AppendTurnsFields, "session" | "messages"> = {},
   ) {
-    if (fields.only_new) fields.idempotency_key ??= crypto.randomUUID();
+    if (fields.position == null && !fields.by_time) fields.idempotency_key ??= crypto.randomUUID();
     return this.api.appendTurns({ ...fields, session, messages }, { signal });
   }
 
@@ -214,6 +224,32 @@ export class Mnemesh {
   }
 
   /** A client with the same connections, agent and user. */
+  /** With the signal of an `OutageGuard`, a call follows the writes that wait, and a write may wait itself. */
+  async #send(name: string, route: Route, fields: Fields, signal: AbortSignal | undefined): Promise<unknown> {
+    const keeper = signal && keepers.get(signal);
+    const operation = WRITES.get(name);
+    if (keeper && operation && canWait(fields)) {
+      const write = request(route, present(stamped(operation, fields)));
+      return keeper.keep(operation, JSON.parse(write.body!), () => this.#transport.send(write, signal, SPOOL.writeRetryMs));
+    }
+    if (keeper && !signal.aborted) await keeper.catchUp(fields);
+    return this.#transport.send(request(route, fields), signal);
+  }
+
+  /** Sends a write as it is: the rules for blocks were applied when it was made. */
+  async #store({ operation, fields, project, agent_id, user_id }: Write, signal: AbortSignal): Promise<unknown> {
+    if (project !== undefined && agent_id !== null) await (await this.project(project, { signal })).agent(agent_id, { signal });
+    const route = operation === "remember" ? ROUTES.remember : ROUTES.appendTurns;
+    return this.#transport.send(request(route, present({ ...fields, agent_id, user_id })), signal);
+  }
+
+  static {
+    destinationOf = (client) => {
+      const sender = new Mnemesh({ ...client.#options, agent: undefined, connectTimeoutMs: SPOOL.writeRetryMs });
+      return { ...placeOf(client.#options), store: (write, signal) => sender.#store(write, signal) };
+    };
+  }
+
   #copy(): Mnemesh {
     const copy = new Mnemesh(this.#options);
     copy.#transport = this.#transport;
@@ -281,6 +317,13 @@ export class Mnemesh {
 
 /** The workspace's credential is sent only to the address that the workspace names. */
 function locator(options: ClientOptions): () => Target {
+  const { urls, workspace, token } = placeOf(options);
+  if (urls) return () => ({ urls, token });
+  const find = workspaceNode(workspace);
+  return () => ({ ...find(), ...present({ token }) });
+}
+
+function placeOf(options: ClientOptions): Omit<Destination, "store"> {
   const { workspace } = options;
   if (workspace !== undefined && options.url !== undefined) {
     throw new InvalidArgument("url and workspace cannot be combined");
@@ -291,12 +334,13 @@ function locator(options: ClientOptions): () => Target {
     throw new InvalidArgument("token: it is empty or contains invalid characters");
   }
   const url = options.url ?? (workspace === undefined ? environment("MNEMESH_URL") : undefined);
-  if (url === undefined) {
-    const find = workspaceNode(workspace);
-    return () => ({ ...find(), ...present({ token }) });
-  }
-  const urls = String(url).split(",").map(baseUrl); // `String` joins an array with commas
-  return () => ({ urls, token });
+  const urls = url === undefined ? undefined : String(url).split(",").map(baseUrl); // `String` joins an array with commas
+  return { urls, workspace, token };
+}
+
+/** Whether the node takes a write with these fields from a queue. */
+function canWait({ session, content, facts, hints }: Fields): boolean {
+  return session !== undefined || (content !== undefined && !facts && !hints);
 }
 
 function baseUrl(given: string): string {

@@ -30,6 +30,12 @@ export class NodeUnavailable extends ClientError {
   override readonly retryable = true;
 }
 
+/** A write could be neither stored nor kept in the spool. */
+export class SpoolFull extends ClientError {
+  override name = "SpoolFull";
+  override readonly code = "spool_full";
+}
+
 /** The answer did not come from a mnemesh node, or cannot be read. */
 export class ProtocolError extends ClientError {
   override name = "ProtocolError";

@@ -2,7 +2,7 @@ export { Mnemesh, Project } from "./client.js";
 export type { ClientOptions, Options, Prompt } from "./client.js";
 export { conversation, currentConversation, withoutUser } from "./conversation.js";
 export type { Conversation, ConversationOptions } from "./conversation.js";
-export { ClientError, InvalidArgument, NodeUnavailable, ProtocolError, Refused, UserRequired } from "./errors.js";
+export { ClientError, InvalidArgument, NodeUnavailable, ProtocolError, Refused, SpoolFull, UserRequired } from "./errors.js";
 export { OutageGuard } from "./outages.js";
 export type { OutageGuardOptions } from "./outages.js";
 export type { AgentOptions, InviteOptions, ProjectErasureOptions } from "./project.js";

@@ -5,6 +5,8 @@ import { homedir } from "node:os";
 import { join, resolve } from "node:path";
 
 import { InvalidArgument, NodeUnavailable } from "./errors.js";
+import type { Destination, Folder } from "./spool.js";
+import { folderFor } from "./spool-folder.js";
 import type { Target } from "./transport.js";
 
 export const HAS_ASYNC_CONTEXT: boolean = true;
@@ -22,8 +24,7 @@ export function environment(name: string): string | undefined {
  * because the port and the credential can change whenever the node starts.
  */
 export function workspaceNode(given: string | undefined): () => Target {
-  const named = given ?? environment("MNEMESH_WORKSPACE") ?? savedLocation() ?? "~/.mnemesh";
-  const folder = resolve(named.replace(/^~(?=$|\/)/, homedir));
+  const folder = workspaceFolder(given);
   return () => {
     checkOwner(folder);
     const [url, boundUrl, token, pid] = ["http", "http.bound", "credential", "pid"].map((name) =>
@@ -37,6 +38,18 @@ export function workspaceNode(given: string | undefined): () => Target {
     const isOnLoopback = boundUrl !== undefined && /^http:\/\/(127\.|\[::1\])/.test(boundUrl);
     return { urls: [isOnLoopback ? boundUrl : url], token };
   };
+}
+
+/** The folder in which writes wait for the node at these addresses, or else for that of the workspace. */
+export function spoolFolder({ urls, workspace }: Pick<Destination, "urls" | "workspace">): Folder | undefined {
+  if (urls) return folderFor(undefined, urls.toSorted().join(","));
+  const folder = workspaceFolder(workspace);
+  return folderFor(folder, folder);
+}
+
+function workspaceFolder(given: string | undefined): string {
+  const named = given ?? environment("MNEMESH_WORKSPACE") ?? savedLocation() ?? "~/.mnemesh";
+  return resolve(named.replace(/^~(?=$|\/)/, homedir));
 }
 
 function savedLocation(): string | undefined {

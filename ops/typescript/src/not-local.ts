@@ -24,6 +24,10 @@ export function environment(): undefined {
   return undefined;
 }
 
+export function spoolFolder(): undefined {
+  return undefined;
+}
+
 export function workspaceNode(): never {
   throw new InvalidArgument("this runtime cannot read a workspace; pass `url` and `token`");
 }

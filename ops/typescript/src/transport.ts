@@ -65,7 +65,7 @@ export class Transport {
     this.#fetch = (url, options) => (send ? send(url, options) : fetch(url, { ...options, ...PATIENT }));
   }
 
-  async send(request: Request, signal: AbortSignal | undefined): Promise<unknown> {
+  async send(request: Request, signal: AbortSignal | undefined, timeoutMs = this.timeoutMs): Promise<unknown> {
     let deadline: number | undefined;
     let seen = this.#nodeTime;
     let mayBeStored = false;
@@ -92,7 +92,7 @@ export class Transport {
           }
           if (isTransient && error.code !== NOT_ACTIVE) throw error;
         }
-        deadline ??= performance.now() + this.timeoutMs;
+        deadline ??= performance.now() + timeoutMs;
         if (performance.now() + pause > deadline) throw error;
       }
       await sleep(pause * (0.5 + Math.random() / 2), signal);

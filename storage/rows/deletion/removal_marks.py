@@ -79,6 +79,14 @@ class OwnerMarks(msgspec.Struct, frozen=True):
         """Stands for a message with that text, anywhere in a session."""
         return self._hash("turn", session, digest)
 
+    def filters(self, *, all_users: bool) -> bytes:
+        """Stands for the forgets by filters of this owner, or of all the agent's users."""
+        return self._hash("filters", all_users)
+
+    def attribute(self, attribute: Sequence[object]) -> bytes:
+        """Stands for a field with a value, which a filter asks for or a write has."""
+        return self._hash("attribute", *attribute)
+
     def masked(self, digest: bytes, *, size: int) -> bytes:
         """Stands for a digest against which nobody without the key may test a guess."""
         return blake2b(digest, key=self.node_key, digest_size=size).digest()

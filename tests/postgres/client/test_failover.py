@@ -299,8 +299,8 @@ async def test_a_hook_sends_a_turn_again_until_it_is_stored_once(
     assert f"no node is ready ({DOWN}: " in (await run(DOWN, "SessionStart"))["systemMessage"]
     losing = await before_http(served, nursery, "lose")
     await run(losing, "UserPromptSubmit", prompt=f"a {MARK}?")
-    assert len([*(folder / hook.SPOOL).iterdir()]) == 1
+    assert len([*(folder / hook.FOLDER).iterdir()]) == 1
     await run(f"{DOWN},{losing},{served.url}", "Stop", last_assistant_message="Yes.")
     turns = (await transcript(served, "s"))["turns"]
     assert [turn["content"] for turn in turns] == [f"a {MARK}?", "Yes."]
-    assert [*(folder / hook.SPOOL).iterdir()] == []
+    assert [*(folder / hook.FOLDER).iterdir()] == []

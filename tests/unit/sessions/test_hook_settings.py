@@ -161,12 +161,12 @@ def test_turns_that_a_node_of_another_version_refuses_wait_for_the_upgrade(
     refusing_node(version, monkeypatch)
     hook.handle(prompt, options)
     assert hook.handle(start, options)["systemMessage"].endswith(advice)
-    spooled = [json.loads(file.read_bytes()) for file in sorted((home / hook.SPOOL).iterdir())]
+    spooled = [json.loads(file.read_bytes()) for file in sorted((home / hook.FOLDER).iterdir())]
     assert [(each["kind"], each["text"]) for each in spooled] == [("user", "Why?"), ("start", "")]
 
     refusing_node(VERSION, monkeypatch)  # now the refusal is final
     hook.handle(start, options)
-    assert [*(home / hook.SPOOL).iterdir()] == []
+    assert [*(home / hook.FOLDER).iterdir()] == []
 
 
 def test_a_node_that_was_not_restarted_is_reported_and_the_prompt_is_spooled(

@@ -76,7 +76,7 @@ export interface PluginApi {
   config: Config;
   runtime?: { config: { current(): Config } };
   pluginConfig?: Settings;
-  logger: { warn(text: string): void };
+  logger: { warn(text: string): void; error(text: string): void };
   on(hook: "before_prompt_build", handler: (event: PromptEvent, details: RunDetails) => Promise<object | undefined>): void;
   on(hook: "agent_end", handler: (event: EndEvent, details: RunDetails) => Promise<void>): void;
   registerTool(

@@ -16,7 +16,7 @@ const runs: Map<string, Run> = ((globalThis as any)[Symbol.for("mnemesh.openclaw
 
 function register(api: PluginApi): void {
   const settings = api.pluginConfig ?? {};
-  const team = new Team(settings, (text) => api.logger.warn(text));
+  const team = new Team(settings, api.logger);
   const schemas = settings.share ? TOOLS_WITH_SHARING : TOOLS;
 
   api.on("before_prompt_build", async (event, details) => {

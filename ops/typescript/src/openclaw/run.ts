@@ -12,6 +12,9 @@ const RECENT_SESSIONS = 50;
 /** The keys of messages from a channel, and from OpenClaw's own web page. */
 const KEY_OF_PERSON = /^channel-user:|:user$/;
 const NO_ANSWER = ["toolUse", "error", "aborted"];
+const MAX_KEYS = 10_000;
+/** The key of each recent conversation by its prefix, so that a conversation keeps its session in an outage. */
+const currentKeys = new Map<string, string>();
 
 type Turn = { role: "user" | "assistant"; name?: string | undefined; content: string };
 
@@ -20,7 +23,7 @@ export class Run {
   readonly sender: Sender;
   /** Whether the message may be a mere yes to the model's question. */
   readonly mayBeConsent: boolean;
-  /** The key of its session on the node, once the node has answered. */
+  /** The key of its session on the node, once it is chosen. */
   session: string | undefined;
   /** Whether the model has tried to forget. The request then names the fact. */
   hasForgotten = false;
@@ -54,21 +57,29 @@ export class Run {
     const turns = this.#turnsOf(this.#ownMessages(messages));
     const isRequestToForget = turns.some(({ role, content }) => role === "user" && asksToForget(content));
     if (!turns.length || this.hasForgotten || isRequestToForget) return;
-    await team.optional("an exchange was not stored", this.#agentId, this.sender.userId, async (user, signal) => {
-      const session = await this.#sessionKey(user, signal);
-      const options = { only_new: true, idempotency_key: this.id, visibility: settings.visibility };
-      await user.appendTurns(session, turns, { ...options, signal });
-    });
+    const session = (this.session ??= this.#keyWithoutNode());
+    const fields = { session, messages: turns, only_new: true, idempotency_key: this.id, visibility: settings.visibility };
+    await team.store(this.#agentId, this.sender.userId, fields);
   }
 
   /** `/new` keeps OpenClaw's id, so a key ends with the time of its start, and the newest such key is current. */
   async #sessionKey(user: Mnemesh, signal: AbortSignal): Promise<string> {
-    if (this.session === undefined && this.#previous) {
+    if (this.#previous && !currentKeys.has(this.#sessionPrefix)) {
       const { sessions } = await user.listSessions({ limit: RECENT_SESSIONS, signal });
       const keys = sessions.map((each) => each.session).filter((key) => key.startsWith(this.#sessionPrefix));
-      this.session = keys.sort().at(-1);
+      if (keys.length) currentKeys.set(this.#sessionPrefix, keys.sort().at(-1)!);
     }
-    return (this.session ??= `${this.#sessionPrefix}${Date.now()}`);
+    return (this.session ??= this.#keyWithoutNode());
+  }
+
+  /** The key that this process knows for the conversation, or else a new one. */
+  #keyWithoutNode(): string {
+    const prefix = this.#sessionPrefix;
+    const key = (this.#previous && currentKeys.get(prefix)) || `${prefix}${Date.now()}`;
+    currentKeys.delete(prefix); // so that the oldest entry comes first
+    currentKeys.set(prefix, key);
+    if (currentKeys.size > MAX_KEYS) currentKeys.delete(currentKeys.keys().next().value!);
+    return key;
   }
 
   /** The messages of this run. If it has compacted the conversation, only its last exchange can be told. */

@@ -1,10 +1,12 @@
 // OpenClaw's agents as the agents of one project.
 import { Mnemesh } from "../client.js";
 import { withoutUser } from "../conversation.js";
-import { InvalidArgument, Refused } from "../errors.js";
+import { ClientError, InvalidArgument, Refused, SpoolFull } from "../errors.js";
 import { NO_AGENT } from "../generated/hosts.js";
 import { OutageGuard } from "../outages.js";
-import type { Settings } from "./host.js";
+import type { Fields } from "../request.js";
+import { stamped } from "../spool.js";
+import type { PluginApi, Settings } from "./host.js";
 
 const HOST = "openclaw";
 
@@ -14,14 +16,16 @@ export type Work<T> = (client: Mnemesh, signal: AbortSignal) => Promise<T>;
 export class Team {
   readonly #settings: Settings;
   readonly #node: Mnemesh;
+  readonly #logger: PluginApi["logger"];
   readonly #guard: OutageGuard;
   readonly #agents = new Map<string, Mnemesh>();
 
-  constructor(settings: Settings, warn: (text: string) => void) {
+  constructor(settings: Settings, logger: PluginApi["logger"]) {
     const { url, token, workspace } = settings;
     this.#settings = settings;
     this.#node = new Mnemesh({ url, token, workspace });
-    this.#guard = new OutageGuard(this.#node, { warn });
+    this.#logger = logger;
+    this.#guard = new OutageGuard(this.#node, { warn: (text) => logger.warn(text) });
   }
 
   nameOf(agentId: string): string {
@@ -30,12 +34,34 @@ export class Team {
 
   /** Runs `work` with an agent's client for a user, or for nobody. Throws `ClientError`. */
   required<T>(agentId: string, userId: string | undefined, work: Work<T>): Promise<T> {
-    return this.#guard.required((signal) => this.#run(agentId, userId, work, signal));
+    const owner = { agent_id: this.nameOf(agentId), user_id: userId ?? null };
+    return this.#guard.required((signal) => this.#run(agentId, userId, work, signal), owner);
   }
 
   /** Like `required`, but only warns of the `loss`. */
-  optional<T>(loss: string, agentId: string, userId: string, work: Work<T>): Promise<T | undefined> {
-    return this.#guard.call(loss, (signal) => this.#run(agentId, userId, work, signal));
+  async optional<T>(loss: string, agentId: string, userId: string, work: Work<T>): Promise<T | undefined> {
+    try {
+      return await this.required(agentId, userId, work);
+    } catch (error) {
+      if (!(error instanceof ClientError)) throw error;
+      this.#logger.warn(`mnemesh: ${loss} (${error.message})`);
+      return undefined;
+    }
+  }
+
+  /** Stores an exchange with these fields of `appendTurns`, or lets it wait in the spool. */
+  async store(agentId: string, userId: string, fields: Fields): Promise<void> {
+    const owner = { agent_id: this.nameOf(agentId), user_id: userId, project: this.#settings.project ?? HOST };
+    try {
+      await this.#guard.store("an exchange was not stored", {
+        ...owner,
+        operation: "append_turns",
+        fields: stamped("append_turns", fields),
+      });
+    } catch (error) {
+      if (!(error instanceof SpoolFull)) throw error;
+      this.#logger.error(`mnemesh: ${error.message}`);
+    }
   }
 
   async #run<T>(agentId: string, userId: string | undefined, work: Work<T>, signal: AbortSignal): Promise<T> {

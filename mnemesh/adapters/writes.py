@@ -1,0 +1,125 @@
+"""A write of an adapter, in the form in which it is sent, and in which it can wait in a spool.
+
+It has its time and its key from the first attempt on. So the node stores it once however often it
+is sent, and leaves it out after a forget or an erasure.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from hashlib import sha256
+from typing import Any, Final, Literal, TypeAlias
+from uuid import uuid4
+
+import msgspec
+
+from mnemesh.adapters.common import Visibility, agent_of, destination_of
+from mnemesh.client import BlockingClient, Client
+from mnemesh.client.conversations import is_without_user
+from mnemesh.repeats import MAX_HIDDEN
+from mnemesh.scrub import REDACTED, Scrubber
+
+Operation: TypeAlias = Literal["append_turns", "remember"]
+
+LANE_CHARS: Final = 16
+
+
+class Owner(msgspec.Struct, frozen=True):
+    """The agent and the user of a write. None stands for the node's own agent, and for no user."""
+
+    agent_id: str | None
+    user_id: str | None
+
+    @property
+    def lane(self) -> str:
+        """The same for all writes that must stay in order."""
+        return sha256(msgspec.json.encode([self.agent_id, self.user_id])).hexdigest()[:LANE_CHARS]
+
+
+class Write(Owner, frozen=True):
+    """An operation with its other fields. `project`: the agent is created there if necessary."""
+
+    operation: Operation
+    fields: dict[str, Any]
+    project: str | None = None
+
+    def call_on(self, client: Client | BlockingClient) -> Callable[[], Any]:
+        """The call of a client that acts for the owner."""
+        fields = {name: value for name, value in self.fields.items() if name != "general"}
+        return partial(
+            client.remember if self.operation == "remember" else client.api.append_turns, **fields
+        )
+
+    def scrubbed(self) -> Write:
+        """The write without what the node would remove from it, which must not reach a disk."""
+        scrubber = Scrubber()
+        fields = dict(self.fields)
+        if self.operation == "append_turns":
+            texts = [scrubber.scrub(each["content"]) for each in fields["messages"]]
+            fields["messages"] = [
+                {
+                    **each,
+                    "content": text if each["role"] == "user" else scrubber.without_repeats(text),
+                }
+                for each, text in zip(fields["messages"], texts, strict=True)
+            ]
+            fields["hidden"] = [*scrubber.hidden][:MAX_HIDDEN]
+        elif fields.get("scrub"):
+            fields["content"] = scrubber.scrub(fields["content"]) or REDACTED
+        return msgspec.structs.replace(self, fields=fields)
+
+
+class Claims(msgspec.Struct, frozen=True):
+    """What a token says about its bearer. A client without a token is an administrator."""
+
+    role: str = "admin"
+    scope: str | dict[str, str] = "all"
+    user_id: str | None = None
+
+    @property
+    def agent_id(self) -> str | None:
+        """The only agent that the token acts for."""
+        return self.scope.get("agent") if isinstance(self.scope, dict) else None
+
+    def would_misplace(self, owner: Owner) -> bool:
+        """Whether a call with this token would not go to the owner, since it names nobody."""
+        if owner.agent_id is None and (self.role != "admin" or self.agent_id is not None):
+            return True
+        return owner.user_id is None and self.user_id is not None
+
+
+def claims_of(token: str | None) -> Claims:
+    """Read a token without checking it. One that the node cannot read binds nothing either."""
+    encoded = (token or "").partition(".")[0]
+    try:
+        return msgspec.json.decode(base64.urlsafe_b64decode(f"{encoded}=="), type=Claims)
+    except (ValueError, msgspec.DecodeError):
+        return Claims()
+
+
+def owner_of(client: Client | BlockingClient) -> Owner:
+    """For whom a client acts, in a form that holds under another token too."""
+    claims = claims_of(destination_of(client).hello.token)
+    return Owner(agent_of(client) or claims.agent_id, client.user_id or claims.user_id)
+
+
+def exchange_fields(
+    session: str, turns: Sequence[dict[str, str]], visibility: Visibility
+) -> dict[str, Any]:
+    """The fields of `append_turns` for turns that were just said."""
+    return {"session": session, "messages": turns, "only_new": True, "visibility": visibility}
+
+
+def new_write(
+    owner: Owner, operation: Operation, fields: dict[str, Any], project: str | None = None
+) -> Write:
+    """A write that is made now. Inside `without_user`, one that has no user is general."""
+    fields = {**fields, "captured_at": datetime.now(UTC).isoformat(timespec="milliseconds")}
+    if operation == "append_turns" and not fields.get("by_time"):
+        fields["idempotency_key"] = uuid4().hex
+    if owner.user_id is None and is_without_user():
+        fields["general"] = True
+    return Write(owner.agent_id, owner.user_id, operation, fields, project)

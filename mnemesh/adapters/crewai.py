@@ -63,6 +63,10 @@ with requires("crewai"):
 MIN_CONTEXT_TOKENS: Final = 50
 
 
+class _SavedLater(NodeUnavailable):
+    """A model's tool has left a text in the spool."""
+
+
 class _ContextMatch(MemoryMatch):
     def format(self) -> str:
         """The text for the prompt, without the score that CrewAI would put before it."""
@@ -152,7 +156,7 @@ class MnemeshMemory(Memory):
             subject = "a task with its result" if is_run else "a note"
             stored = self.storage.guard.store(write, write.call_on(client), subject)
         if stored is None and isinstance(step, SavingByTool):  # CrewAI tells the model
-            raise NodeUnavailable("the memory is unavailable, so this will be saved later")
+            raise _SavedLater("the memory is unavailable, so this will be saved later")
         return None if stored is None else record_of(stored.memory)
 
     def _store_exchange(self, client: BlockingClient, run: Saving, path: str) -> None:
@@ -167,8 +171,16 @@ class MnemeshMemory(Memory):
         self.storage.guard.store(write, write.call_on(client), "a request with its answer")
 
     def remember_many(self, contents: list[str], *args: Any, **kwargs: Any) -> list[Record]:
-        """`remember` for several texts, which are all stored when this returns."""
-        records = [self.remember(content, *args, **kwargs) for content in contents]
+        """`remember` for several texts, which are all stored or in the spool when this returns."""
+        records = []
+        delays = []
+        for content in contents:
+            try:
+                records.append(self.remember(content, *args, **kwargs))
+            except _SavedLater as delay:  # the other texts must reach the spool too
+                delays.append(delay)
+        if delays:
+            raise delays[0]
         return [each for each in records if each is not None]
 
     def recall(

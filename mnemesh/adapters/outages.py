@@ -157,7 +157,9 @@ class OutageGuard:
         warn(f"{loss}, because the node is unavailable ({error})")
 
     def _keep(self, write: Write, error: ClientError, subject: str) -> None:
-        if self._strict or error.code in REJECTED:
+        # A program can be told that its token lacks a right. A host's plugin has nobody to tell.
+        is_mistake = error.code == "forbidden" and write.project is None
+        if self._strict or is_mistake or error.code in REJECTED:
             raise error
         try:
             self._spool.add(write)

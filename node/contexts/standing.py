@@ -96,11 +96,11 @@ def declared_profile(
 
 def _weight_of(claim: standing.Claim) -> Weight:
     """A model finds a hundred facts in a year, and not all can come before a prompt's subject."""
-    if claim.source is None or claim.is_constraint:
+    if claim.is_about_user and is_vital(f"{claim.path}: {claim.memory.content}"):
         return Weight.VITAL
-    if not claim.is_about_user:
-        return Weight.POSSIBLE
-    return Weight.VITAL if is_vital(f"{claim.path}: {claim.memory.content}") else Weight.CLEAR
+    if claim.source is None or claim.is_constraint:
+        return Weight.RULE
+    return Weight.CLEAR if claim.is_about_user else Weight.POSSIBLE
 
 
 def claims_named_in(prompt: str, claims: Claims) -> dict[MemoryId, float]:

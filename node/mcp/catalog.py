@@ -236,7 +236,7 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "save_conversation",
-        "Store chat messages without their secrets; skips known ones unless only_new.",
+        "Store chat messages without their secrets; skips resent history unless only_new.",
         {
             "session": _text("The chat's name"),
             "messages": _list(_texts("role", "content"), 500),

@@ -17,7 +17,8 @@ class Weight(IntEnum):
 
     POSSIBLE = 1  # it has the form of a statement, with any verb or noun
     CLEAR = 2  # a preference, a fact about the person, or a decision
-    VITAL = 3  # health, diet, the person's name, or an instruction
+    RULE = 3  # an instruction
+    VITAL = 5  # health, diet, or the person's name; 4 is recorded for `HALF_EXCHANGE`
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,12 +63,12 @@ class Grammar:
 
 def _rule(first: str, rest: str = "") -> Cue:
     """An imperative that holds from now on."""
-    return Cue(first, rest, Weight.VITAL, opens_clause=True, is_personal=False)
+    return Cue(first, rest, Weight.RULE, opens_clause=True, is_personal=False)
 
 
 def _lasting(first: str, rest: str = "") -> Cue:
     """A phrase such as "from now on", anywhere in a clause."""
-    return Cue(first, rest, Weight.VITAL, is_personal=False)
+    return Cue(first, rest, Weight.RULE, is_personal=False)
 
 
 def _opening(first: str, rest: str = "") -> Cue:
@@ -156,7 +157,7 @@ ENGLISH: Final = Grammar(
             rf"(?:'d| would)?{_ADVERBS}(?: {_NOT})? (?:want|need|like) "
             r"(?:you to (?:always|never|stop)|(?:\w+ ){0,3}(?:answers|replies|responses|"
             r"explanations)\b)",
-            Weight.VITAL,
+            Weight.RULE,
             is_personal=False,
         ),
         Cue("i", rf"{_ADVERBS} (?:try|want|need|have) to (?:avoid|stay away|cut (?:out|down))\b"),
@@ -245,7 +246,7 @@ ENGLISH: Final = Grammar(
             "i",
             r"(?:'d like| would like| want| need) (?:to be (?:addressed|called|contacted)|(?:all|"
             r"everything)\b[\w ]{0,20} in )",
-            Weight.VITAL,
+            Weight.RULE,
         ),
         Cue("is", r" my (?:first|second|native|favou?rite|new) \w"),
         Cue("is are", r" (?:better|best|easier) for me\b"),
@@ -452,7 +453,7 @@ GERMAN: Final = Grammar(
         ),
         _rule("keine", r" [\w ]{2,30}(?:bitte|mehr|vorschlagen|empfehlen)\b"),
         Cue(
-            "bitte", r" (?:\w+ ){0,3}(?:immer|nie|niemals|keine)\b", Weight.VITAL, is_personal=False
+            "bitte", r" (?:\w+ ){0,3}(?:immer|nie|niemals|keine)\b", Weight.RULE, is_personal=False
         ),
         Cue("nenn nenne nennen duz duze duzen sieze siezen", r"(?: sie)? mich\b", Weight.VITAL),
         _lasting("ab", r" (?:jetzt|sofort)\b"),

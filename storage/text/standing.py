@@ -25,8 +25,9 @@ from storage.text.quotes import closing_question, is_short
 from storage.text.sentences import Span, sentence_breaks
 from storage.text.terms import verdict_cache
 
-VERSION: Final = 5
-"""Raising it makes each node read its stored memories again, in the background."""
+VERSION: Final = 6
+"""Raising it makes each node read its stored memories again, in the background. The cold index
+records the weights too, so its MAGIC must change with it."""
 EXAMINED: Final = 4_000
 """Characters that are read at each end of a text; the middle of a longer one is pasted material."""
 HALF_EXCHANGE: Final = 4
@@ -307,17 +308,13 @@ def _around(sentence: str, at: int, cue: Cue, language: _Language) -> StandingSt
     before = sentence[clause:at]
     if cue.opens_clause and not language.fillers.fullmatch(before):
         return None
-    if (
-        cue.opens_clause
-        and cue.weight is not Weight.VITAL
-        and sentence[clause - 1 : clause].isalpha()
-    ):
+    if cue.opens_clause and cue.weight < Weight.RULE and sentence[clause - 1 : clause].isalpha():
         return None  # its subject precedes the conjunction
-    if language.unreal.search(before) and cue.weight is not Weight.VITAL:
+    if language.unreal.search(before) and cue.weight < Weight.RULE:
         return None
     is_question = sentence.endswith("?")
     is_asked = bool(language.asks.match(before) or language.request.search(before))
-    is_rule = cue.weight is Weight.VITAL and not cue.is_personal
+    is_rule = cue.weight is Weight.RULE and not cue.is_personal
     if is_rule and _POLITE.match(before):
         is_asked = False  # an instruction in the form of a polite question
     if is_asked and is_question and not cue.opens_clause:
@@ -345,7 +342,7 @@ def _around(sentence: str, at: int, cue: Cue, language: _Language) -> StandingSt
         # Within a sentence, "do not commit" is a step of a task, and "always squash" is a rule.
         is_lasting = is_personal or not cue.opens_clause or bool(ALWAYS.search(quote))
         opens_sentence = bool(language.fillers.fullmatch(sentence, 0, at))
-        is_explicit = opens_sentence or (weight is Weight.VITAL and is_lasting)
+        is_explicit = opens_sentence or (weight >= Weight.RULE and is_lasting)
     limit = _limit(sentence[:end], clause, at, weight, language)
     return StandingStatement(start, start + len(quote), weight, is_personal, is_explicit, limit)
 

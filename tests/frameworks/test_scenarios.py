@@ -34,9 +34,9 @@ def warnings(caplog):
 
 def check_run_without_node(driver, client, caplog):
     assert FERRY not in prompt_for(driver, client, QUESTION, "I do not know")
-    not_recalled, not_stored = warnings(caplog)
+    not_recalled, not_stored = (each for each in warnings(caplog) if "writes wait" not in each)
     assert "no context was recalled" in not_recalled
-    assert "not stored" in not_stored
+    assert "waits in the spool" in not_stored
 
 
 def test_an_outage_stops_only_a_run_that_needs_its_state(driver, own_node, caplog):
@@ -57,8 +57,8 @@ def test_an_outage_stops_only_a_run_that_needs_its_state(driver, own_node, caplo
             assert strict.prompts == []
     assert FERRY in prompt_for(driver, client, QUESTION, "At nine, from pier four")
     assert "pier four" in stored(client)
-    assert "I do not know" not in stored(client)
-    assert warnings(caplog) == []
+    assert ("I do not know" in stored(client)) is not driver.HOLDS_STATE
+    assert [each for each in warnings(caplog) if "writes wait" not in each] == []
 
 
 def test_a_refusal_is_raised_and_the_run_is_not_repeated(driver, own_node):
@@ -68,11 +68,26 @@ def test_a_refusal_is_raised_and_the_run_is_not_repeated(driver, own_node):
     with pytest.raises(Refused, match="permission"):
         driver.run(part, QUESTION)
     assert len(part.prompts) <= 1
-    own_node.client().api.revoke_token(token.id)
-    part = Part(own_node.client(token=token.token))
+
+
+def test_exchanges_outlast_a_revoked_token_unless_their_user_is_erased(driver, own_node):
+    admin = own_node.client()
+    desk = admin.project("shop").agent("desk")
+    revoked, new = (admin.api.issue_token(role="agent", scope={"agent": "desk"}) for _ in range(2))
+    admin.api.revoke_token(revoked.id)
+    strict = {} if driver.HOLDS_STATE else {"strict": True}
+    part = Part(own_node.client(token=revoked.token), options=strict)
     with pytest.raises(Refused, match="revoked"):
         driver.run(part, QUESTION)
     assert part.prompts == []
+    if not driver.HOLDS_STATE:
+        for user_id in ("ann", "ben"):
+            client = own_node.client(token=revoked.token)
+            prompt_for(driver, client, f"I am {user_id}, and I like tea", user_id=user_id)
+        assert desk.erase_user("ann").complete
+        mended = own_node.client(token=new.token)
+        assert "I am ben" in prompt_for(driver, mended, "What do I like?", user_id="ben")
+        assert (stored(desk, "ann"), stored(desk, "ben").count("I am ben")) == ("", 1)
 
 
 def report(dice):

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from node.contexts.columns import NONE, places_in
+from node.contexts.columns import NONE, Places, places_in
 from node.contexts.draft import ContextDraft
 from node.contexts.history.offers import ENTRIES_WITH_UPDATE, Offers
 from node.contexts.history.passage_options import PassageOptions
@@ -23,6 +23,7 @@ from node.contexts.tokens import estimate_entry_tokens
 from node.contexts.work.passages import RunPassages
 from node.search.ranking.periods import DAY_MS
 from storage.model import NO_DETAILS
+from storage.text.cues import Weight
 from storage.text.quotes import is_short
 
 MAX_GENERAL_COUNTED_CHARS: Final = 100
@@ -33,6 +34,8 @@ GENERAL_SHARE: Final = 1 / 4
 MAX_GENERAL_SHARE: Final = 1 / 2
 """The best general memory alone competes within this share. Without a clear hit, it is also the
 limit for all of them, so that weak matches do not fill the context."""
+VITAL_SHARE: Final = 1 / 3
+"""The share of the budget within which vital and pinned entries come before all others."""
 MAX_QUOTATION_CHARS: Final = 2_000
 """The most room that a whole text can free by replacing a quotation from it."""
 NAMED_CLAIM_BONUS: Final = 8.0
@@ -120,6 +123,7 @@ class Chooser:
         for at, share in self._offers.named_claims.items():
             values[places == at] += NAMED_CLAIM_BONUS * share
         order = np.lexsort((-places, -values))  # of equal ones, the newest first
+        order = self._with_vital_first(order, weights, texts)
         general = []
         for rank in places_in(is_general[order]).tolist():
             option = order.item(rank)
@@ -133,6 +137,17 @@ class Chooser:
         return Options(
             places[order].tolist(), ordered, weights[order].tolist(), passage_options.choices
         )
+
+    def _with_vital_first(self, order: Places, weights: Places, texts: Sequence[str]) -> Places:
+        """No number of instructions or better matches displaces an allergy."""
+        tokens_left = self._wanted.max_tokens * VITAL_SHARE
+        is_first = np.zeros(len(order), np.bool_)
+        for rank in places_in(weights[order] == Weight.VITAL).tolist():
+            tokens = estimate_entry_tokens(texts[order.item(rank)])
+            if tokens <= tokens_left:
+                is_first[rank] = True
+                tokens_left -= tokens
+        return np.concatenate((order[is_first], order[~is_first]))
 
     def _substantial_last_turns(self) -> list[int]:
         """The last turns that are more than a short remark, starting with the very last."""

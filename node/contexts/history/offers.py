@@ -136,7 +136,7 @@ class Offers:
         if not is_limited or memory.id in self._draft.profile:
             return False
         stated = statements_of(memory.details or NO_DETAILS, memory.content)
-        return all(each.limit and each.weight is Weight.VITAL for each in stated)
+        return all(each.limit and each.weight >= Weight.RULE for each in stated)
 
     @cached_property
     def _is_on_subject(self) -> Mask:

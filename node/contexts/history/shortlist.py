@@ -47,7 +47,7 @@ class Shortlist:
             self._add_corrections()
             return
         self._weights = self._likely_weights()
-        self.is_listed = candidates.is_pinned.copy()
+        self.is_listed = candidates.is_pinned | (self._weights == Weight.VITAL)
         if "memories" in offers.wanted.sections:
             budget_chars = offers.wanted.max_tokens * CHARS_PER_TOKEN
             self._add_best(budget_chars, max(LISTED_BUDGETS * budget_chars, MIN_LISTED_CHARS))

@@ -93,17 +93,18 @@ def _candidates(draft: ContextDraft, view: View) -> list[tuple[Resident | Memory
     if (repository := draft.wanted.filters.repository) is not None:
         applies = applies_in(repository).among(rows["authors"])
     weights = standing_weights(rows["traits"])
-    has_statement = (weights == Weight.CLEAR) | (weights == Weight.VITAL)
+    has_statement = np.isin(weights, (Weight.CLEAR, Weight.RULE, Weight.VITAL))
     has_statement &= AGENT.one_of([viewer.agent_id]).among(rows["authors"])
     has_statement &= HAS_USER.one_of([viewer.user_id is not None]).among(rows["kinds"])
     has_statement &= rows["traits"] & LENGTH <= MAX_TYPED_CHARS
     has_statement[has_statement] = _count_once(
         rows["traits"][has_statement], rows["authors"][has_statement]
     )
-    # What was said in other repositories must not crowd out the rules of this one.
-    here = places[has_statement & applies][: standing.MOST]
-    elsewhere = places[has_statement & ~applies][: standing.MOST]
-    stating = np.append(here, elsewhere)
+    # What was said in other repositories must not crowd out the rules of this one, nor any rule
+    # what is vital.
+    is_vital = weights == Weight.VITAL
+    groups = (applies & ~is_vital, ~applies & ~is_vital, is_vital)
+    stating = np.concatenate([places[has_statement & each][: standing.MOST] for each in groups])
     pinned = scope.memories_at(places[applies & (rows["traits"] & PINNED > 0)])
     is_pasted, is_answer = _by_neighbours(scope, stating)
     typed = zip(scope.memories_at(stating[~is_pasted]), is_answer[~is_pasted].tolist(), strict=True)

@@ -51,3 +51,6 @@ def two_people(machine: Machine) -> Iterator[Result]:
     machine.shell("mnemesh down")
     asked = ask("ben", "Is anybody there?", way="stream")
     yield "a reply comes while the node is down", faults(asked.text, lacks=("Tromsø",))
+    machine.shell("mnemesh up --detach")
+    since_erasure = [each for each in expected[:8] if each.user_id == "ben"] + expected[8:]
+    yield "that exchange is stored afterwards", machine.differences("default", since_erasure)

@@ -108,10 +108,11 @@ def _without_a_person(bot: Bot) -> Iterator[Result]:
 def _without_a_node(bot: Bot) -> Iterator[Result]:
     bot.machine.shell("mnemesh down")
     began = time.monotonic()
-    bot.say_unstored(BEN, "Is anybody there?")
+    script = bot.say_unstored(BEN, "Is anybody there?")
     delay = time.monotonic() - began
     yield "a reply comes while the node is down", [f"after {delay:.0f} s"] * (delay > MAX_DELAY_S)
     bot.machine.shell("mnemesh up --detach")
+    bot.expect(f"telegram:{BEN}", "user", script)
     bot.say(BEN, "Are you back?")
 
 

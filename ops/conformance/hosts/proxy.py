@@ -23,6 +23,7 @@ URL: Final = "http://127.0.0.1:4000"
 MASTER_KEY: Final = "sk-made-up-master-key-0123456789abcdef"
 APIS: Final = ("chat/completions", "responses", "messages")
 MAX_DELAY_S: Final = 5
+WAITS: Final = "an exchange waits in the spool"
 WEATHER: Final = Reply("Let me look.", Call("weather", {}))
 KEYS: Final = """\
 from litellm.proxy._types import UserAPIKeyAuth
@@ -221,19 +222,41 @@ def _without_a_person(proxy: Proxy) -> Iterator[Result]:
 
 
 def _without_a_node(proxy: Proxy) -> Iterator[Result]:
-    proxy.machine.shell("mnemesh down")
+    """Ben's exchanges wait through a crash of the node, an expired token and a restart."""
+    machine = proxy.machine
+    log = machine.log_of("litellm")
+    waiting: list[Script] = []
+
+    def ask_in_vain(user: str, text: str) -> Script:
+        count = log.read_text().count(WAITS)
+        script = proxy.ask(user, text)
+        wait_until(lambda: log.read_text().count(WAITS) > count, "the exchange to be spooled")
+        return script
+
+    machine.shell("kill -9 $(cat ~/.mnemesh/.daemon/pid)")
     began = time.monotonic()
-    proxy.ask("ben", "Is anybody there?")
-    proxy.ask("ben", "Still nobody?")
+    waiting += [ask_in_vain("ben", "Is anybody there?"), ask_in_vain("ben", "Still nobody?")]
     delay = time.monotonic() - began
     yield (
         "two replies come while the node is down",
         [f"after {delay:.0f} s"] * (delay > MAX_DELAY_S),
     )
-    log = proxy.machine.log_of("litellm")
-    wait_until(lambda: log.read_text().count("was not stored") == 2, "a warning for each exchange")
-    proxy.machine.shell("mnemesh up --detach")
-    proxy.ask("ben", "Are you back?", stored_for="master:ben")
+    machine.shell("mnemesh up --detach")
+    for script in waiting:
+        proxy.expect("master:ben", script)
+
+    def token(ttl: str) -> Json:
+        command = f"mnemesh token create --role agent --project chat --ttl {ttl} --json"
+        return {
+            "callback_settings": {"mnemesh": {"token": json.loads(machine.shell(command))["token"]}}
+        }
+
+    proxy.restart(token("1s"))
+    refused = ask_in_vain("ben", "My token is old.")
+    ask_in_vain("dora", "I keep bees.")
+    yield "Dora is erased meanwhile", machine.erase("mnemesh erase user master:dora --project chat")
+    proxy.restart(guides.merged(token("1h"), _with_witness(machine)))
+    proxy.expect("master:ben", refused)
 
 
 def _with_witness(machine: Machine) -> Json:

@@ -24,10 +24,11 @@ SQL = load("standing")
 MOST: Final = 200
 """Pinned memories, and claims."""
 MOST_STATEMENTS: Final[dict[int, int]] = {
-    Weight.VITAL: 120,
+    Weight.VITAL: 500,
+    Weight.RULE: 120,
     Weight.CLEAR: 150,
     Weight.POSSIBLE: 30,
-    HALF_EXCHANGE: 60,
+    HALF_EXCHANGE: 500,
 }
 """The newest memories of each weight that a profile reads; older ones are found by recall."""
 MOST_BYTES: Final = 2 << 20

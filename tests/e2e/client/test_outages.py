@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import contextmanager
-from functools import partial
 from pathlib import Path
 
 import psutil
@@ -17,12 +16,14 @@ from mnemesh.adapters import outages
 from mnemesh.adapters.common import awaitable
 from mnemesh.adapters.langchain import MnemeshRetriever
 from mnemesh.adapters.outages import OutageGuard
+from mnemesh.adapters.writes import Owner, new_write
 from tests.support.embedding_server import embedding_server
 from tests.support.node_process import started, workspace
 
 __all__ = ["workspace"]
 
 FOREVER = float("inf")
+ANYONE = Owner(None, None)
 
 
 class Caller:
@@ -43,8 +44,8 @@ class Caller:
             return (client if self._kind == "blocking" else awaitable(client)).list()
 
         if self._kind == "blocking":
-            return guard.call(work, "nothing was listed")
-        return asyncio.run(guard.acall(work, "nothing was listed"))
+            return guard.call(ANYONE, work, "nothing was listed")
+        return asyncio.run(guard.acall(ANYONE, work, "nothing was listed"))
 
 
 @pytest.fixture
@@ -105,31 +106,32 @@ def test_a_paused_process_holds_up_one_call_and_is_used_again(workspace, callers
         await_return(call)
 
 
-def test_a_slow_call_is_waited_for_and_a_refusal_is_raised(workspace, callers):
+def test_a_slow_call_is_waited_for_and_a_wrong_token_fails_only_a_strict_one(workspace, callers):
     def slow():
         time.sleep(outages.CHECK_S * (outages.MAX_SILENT_CHECKS + 3))
         return "done"
 
     with started(workspace), BlockingClient(workspace) as client:
-        assert OutageGuard(client, strict=True).call(slow, "") == "done"
+        assert OutageGuard(client, strict=True).call(ANYONE, slow, "") == "done"
         for call in callers:
             with pytest.raises(Refused, match="token"):
-                call(token="wrong")
+                call(token="wrong", strict=True)
+            assert call(token="wrong") is None
 
 
-def test_a_write_is_skipped_while_the_embedding_server_is_down(workspace, caplog):
+def test_a_write_waits_while_the_embedding_server_is_down(workspace, caplog):
     file = Path(workspace, "agent.yaml")
     with embedding_server() as server:
         embedding = {"provider": "remote", "base_url": server.url, "model": "m", "dimensions": 32}
         file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"embedding": embedding}))
         with started(workspace), BlockingClient(workspace) as client:
             guard = OutageGuard(client, strict=False)
-            remember = partial(client.remember, "The ferry leaves at nine")
+            write = new_write(ANYONE, "remember", {"content": "The ferry leaves at nine"})
             server.fails_on = lambda text: True
-            assert guard.call(remember, "nothing was stored") is None
+            assert guard.store(write, write.call_on(client), "a note") is None
             assert "embedding server" in caplog.text
             server.fails_on = lambda text: False
-            await_return(partial(guard.call, remember, "nothing was stored"))
+            await_return(lambda: client.list().memories or None)
 
 
 def test_a_retriever_finds_nothing_during_an_outage_unless_it_is_strict(workspace, caplog):

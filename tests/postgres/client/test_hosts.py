@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import time
 from functools import partial
 
 import pytest
@@ -114,7 +115,7 @@ async def test_keys_and_ids_keep_a_context_from_repeating_a_chain(port: Port) ->
     await trio.to_thread.run_sync(talk)
 
 
-async def test_a_refusal_costs_only_a_warning(port: Port, caplog) -> None:
+async def test_an_exchange_outlasts_a_wrong_token(port: Port, caplog) -> None:
     settings = Settings(address=f"unix:{port.path}", token="made-up")
     memory = HostMemory(settings, host="hermes", agent="bot")
     chat = Chat(memory, Sender("ann"), may_share=False)
@@ -122,4 +123,14 @@ async def test_a_refusal_costs_only_a_warning(port: Port, caplog) -> None:
     await trio.to_thread.run_sync(chat.finish_turn, "monday", "Hello", "Hi")
     memory.close()
     assert "a prompt got no context" in caplog.text
-    assert "an exchange was not stored" in caplog.text
+    assert "an exchange waits in the spool" in caplog.text
+
+    mended = HostMemory(Settings(address=f"unix:{port.path}"), host="hermes", agent="bot")
+    assert await trio.to_thread.run_sync(await_texts_of_ann, mended) == ["Hello", "Hi"]
+    mended.close()
+
+
+def await_texts_of_ann(memory: HostMemory) -> list[str]:
+    while not (found := memory.call("ann", lambda user: user.list()).memories):
+        time.sleep(0.05)
+    return sorted(each.content for each in found)

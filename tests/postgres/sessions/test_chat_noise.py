@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from itertools import product
 
 import pytest
 
@@ -89,11 +90,11 @@ async def test_a_statement_that_limits_itself_lapses(edge, said, days):
         assert await profile(edge, now=moment.isoformat()) == expected
 
 
-async def test_lapsed_instructions_neither_crowd_out_an_allergy_nor_fill_the_room(
+async def test_lapsed_instructions_neither_crowd_out_a_lasting_one_nor_fill_the_room(
     edge, monkeypatch
 ):
-    monkeypatch.setitem(MOST_STATEMENTS, Weight.VITAL, 2)
-    await say(edge, DAYS[0], "I'm allergic to sesame.", "Noted.")
+    monkeypatch.setitem(MOST_STATEMENTS, Weight.RULE, 2)
+    await say(edge, DAYS[0], "Never suggest sesame.", "Noted.")
     for language in ("French", "Dutch", "Welsh"):
         await say(
             edge,
@@ -101,8 +102,45 @@ async def test_lapsed_instructions_neither_crowd_out_an_allergy_nor_fill_the_roo
             f"Just this once, answer in {language}.",
             only_new=True,
         )
-    assert await profile(edge) == ["I'm allergic to sesame."]
+    assert await profile(edge) == ["Never suggest sesame."]
     assert "once" not in await text(edge, "Suggest a dinner", session=None)
+
+
+@pytest.mark.parametrize("tier", ["resident", "cold"])
+@pytest.mark.slow
+async def test_no_number_of_instructions_displaces_what_is_vital(edge, tier):
+    await say(edge, DAYS[0], "I am allergic to walnuts.", "Noted.")
+    await say(edge, DAYS[0], "A cake, please.", "Do you have any other allergies?", "Celery")
+    await say(edge, DAYS[1], "I'm taking blood thinners.", "Noted.")
+    await post(edge, "memory/remember", content="Her carer is Odile", pinned=True, user_id="ann")
+    ways = [
+        "bullet points",
+        "grams",
+        "short sentences",
+        "plain English",
+        "a table",
+        "two examples",
+        "emoji",
+    ]
+    sweets = [
+        "desserts",
+        "cakes",
+        "tarts",
+        "puddings",
+        "sorbets",
+        "biscuits",
+        "pies",
+        "trifles",
+        "mousses",
+        "buns",
+    ]
+    verbs = ["suggest", "describe", "list", "compare", "rank", "price"]
+    rules = [f"Always use {a} when you {b} {c}." for a, b, c in product(ways, verbs, sweets)]
+    await talk(edge, "rules", [(rule, "Understood.") for rule in rules])
+    await move_to(edge, tier)
+    shown = [await text(edge, "Suggest a dessert", max_tokens=400), str(await profile(edge))]
+    for vital in ("walnuts", "Celery", "thinners", "Odile"):
+        assert [vital in each for each in shown] == [True, True], vital
 
 
 @pytest.mark.parametrize(

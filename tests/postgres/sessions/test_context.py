@@ -130,7 +130,7 @@ async def test_an_export_recreates_its_sessions(edge: Edge) -> None:
     assert report.json()["stored"] == 3, report.text
     assert (await edge.get("/api/sessions?agent_id=bob")).json()["sessions"] == [before]
     again = await append(
-        edge, "s", "Where is the boat moored?", "At the south pier", agent_id="bob"
+        edge, "s", "Where is the boat moored?", "At the south pier", agent_id="bob", position=0
     )
     assert again["known"] == 2
 

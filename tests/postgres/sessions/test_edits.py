@@ -46,11 +46,11 @@ async def test_an_edit_supersedes_the_turns_from_there_on(edge: Edge, way: str) 
     assert hits["results"][0]["content"] == OLD[-1]
 
 
-@pytest.mark.parametrize("before", [(), START])
+@pytest.mark.parametrize(("before", "place"), [((), {"position": 0}), (START, {})])
 @pytest.mark.slow
-async def test_only_the_last_of_several_answers_stays(edge: Edge, before) -> None:
+async def test_only_the_last_of_several_answers_stays(edge: Edge, before, place) -> None:
     for name in ("Bubbles", "Gustav", "Bubbles", "Olga"):
-        await append(edge, "s", *before, "Name my starter.", f"Call it {name}.")
+        await append(edge, "s", *before, "Name my starter.", f"Call it {name}.", **place)
     assert await texts(edge) == [*before, "Name my starter.", "Call it Olga."]
     assert "Bubbles" not in await later(edge)
 

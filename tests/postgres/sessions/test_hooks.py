@@ -26,6 +26,7 @@ from node.cli.assistant_settings import EVENTS
 from node.cli.main import cli
 from node.cli.mcp_command import NodeLink
 from node.sessions import spool
+from node.sessions.operations.spooled import make_write
 from node.sessions.spool import file_names
 from storage.errors import Unavailable
 from storage.user_scope import user_digest
@@ -454,7 +455,9 @@ async def test_a_spooled_turn_is_stored_without_a_poll_or_a_read(
     services, event = edge.services, {"kind": "user", "session": "s", "harness": "codex"}
     with trio.fail_after(120):
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(services.spool.run, services.local.health)
+            nursery.start_soon(
+                services.spool.run, services.local.health, partial(make_write, services)
+            )
             for text in ("One", "Two"):
                 hook.spool(str(services.workspace.root), event | {"text": text})
                 while file_names(services.workspace.spool):  # noqa: ASYNC110

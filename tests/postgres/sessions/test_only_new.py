@@ -34,6 +34,25 @@ async def test_repetitions_are_stored_and_supersede_nothing(edge):
     assert await texts(edge) == [text for each in calls for text in each]
 
 
+async def test_a_single_exchange_is_new_without_saying_so(edge):
+    calls = [REPORT, REPORT, (REPORT[0], "There was one order."), REPORT[:1], REPORT[:1]]
+    for each in calls:
+        assert (await append(edge, "s", *each))["superseded"] == 0
+    assert await texts(edge) == [text for each in calls for text in each]
+
+
+@pytest.mark.parametrize("between", [0, 12])
+async def test_only_its_key_makes_a_single_exchange_a_retry(edge, between):
+    await append(edge, "s", *REPORT, idempotency_key="monday")
+    others = [(f"Question {number}?", f"Answer {number}.") for number in range(between)]
+    for each in others:
+        await append(edge, "s", *each)
+    retry = await append(edge, "s", *REPORT, idempotency_key="monday")
+    assert (retry["ids"], retry["known"], retry["next_position"]) == ([], 2, 2 + 2 * between)
+    await append(edge, "s", *REPORT, idempotency_key="tuesday")
+    assert await texts(edge) == [text for each in (REPORT, *others, REPORT) for text in each]
+
+
 async def test_a_key_stores_its_messages_once_in_each_session(edge):
     async with trio.open_nursery() as nursery:
         for key in ("monday", "tuesday", "monday"):
@@ -66,7 +85,7 @@ async def test_a_cleared_session_takes_all_new_messages_and_no_earlier_ones(edge
     ("fields", "error"),
     [
         ({"only_new": True, "position": 2}, "only_new and position cannot be combined"),
-        ({"idempotency_key": "tuesday"}, "idempotency_key needs only_new"),
+        ({"idempotency_key": "tuesday", "by_time": True}, "by_time needs no idempotency_key"),
         ({"only_new": True, "idempotency_key": "monday"}, "belongs to another message"),
     ],
 )

@@ -21,7 +21,7 @@ TALK = (
 
 
 async def test_a_growing_history_stores_each_message_once(edge: Edge) -> None:
-    for size in (1, 2, 2, 4, 3):
+    for size in (1, 2, 4, 4, 3):
         rules = {"role": "system", "content": f"The time is {size}"}
         done = await call(edge, "append", session="a/b", messages=[rules, *said(*TALK[:size])])
     assert (done["ids"], done["known"], done["next_position"]) == ([], 3, 4)

@@ -32,7 +32,10 @@ def compared(stored: str, given: str, first: int | None = None, **facts) -> tupl
     [
         ("", "ab", "nn"),
         ("ab", "cd", "nn"),
-        ("ab", "ab", "kk"),
+        ("ab", "ab", "nn"),  # a single exchange is new
+        ("ab", "ax", "nn"),
+        ("a", "a", "n"),
+        ("aba", "ab", "kn"),  # unless it completes the last one
         ("a", "abc", "knn"),
         ("abcd", "abcdef", "kkkknn"),
         ("abcdef", "abcd", "kkkk"),  # an older history
@@ -74,7 +77,6 @@ def test_the_new_messages_follow_the_last_turn(stored: str, given: str, fates: s
     ("stored", "given", "fates", "position"),
     [
         ("abcd", "abcx", "kkkn", 3),
-        ("ab", "ax", "kn", 1),
         ("abcdefgh", "abwx", "kknn", 2),
         ("abcdefgh", "defgx", "kkkkn", 7),
         ("abcdef", "cdwx", "kknn", 4),

@@ -124,9 +124,9 @@ def test_only_the_users_own_words_count(fields, is_found):
     [
         ("I'm colour-blind", Weight.VITAL, True),
         ("I prefer tabs", Weight.CLEAR, True),
-        ("Always answer briefly", Weight.VITAL, True),
-        ("Never push to main", Weight.VITAL, False),
-        ("Always run the tests first", Weight.VITAL, False),
+        ("Always answer briefly", Weight.RULE, True),
+        ("Never push to main", Weight.RULE, False),
+        ("Always run the tests first", Weight.RULE, False),
         ("I prefer tabs in this repository", Weight.CLEAR, False),
     ],
 )

@@ -1,9 +1,12 @@
 // The plugin with the events that OpenClaw sends, and the guard. `ops/dev conformance hosts` runs the real program.
 import assert from "node:assert/strict";
+import { mkdtempSync, readdirSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { inspect } from "node:util";
 
-import { Mnemesh, OutageGuard } from "mnemesh";
+import { Mnemesh, OutageGuard, SpoolFull } from "mnemesh";
 
 import plugin from "./node_modules/mnemesh/dist/openclaw/plugin.js";
 
@@ -26,7 +29,7 @@ function gateway(project: string, settings = {}) {
     config,
     runtime: { config: { current: () => config } },
     pluginConfig: { project, name: project, ...settings },
-    logger: { warn: (text) => warnings.push(text) },
+    logger: { warn: (text) => warnings.push(text), error: assert.fail },
     on: (name: string, hook: Function) => void (hooks[name] = hook),
     registerTool() {},
   });
@@ -151,4 +154,57 @@ test("the guard gives up on a silent node, and tries again once it answers", asy
   assert.equal(await context(), "known");
   assert.deepEqual(paths, ["/api/context", "/ready", "/ready", "/api/context"]);
   assert.equal(warnings.length, 2);
+});
+
+const SPOOL = join(process.env.MNEMESH_WORKSPACE!, "memory", "spool");
+
+async function until(condition: () => Promise<boolean>) {
+  while (!(await condition())) await setTimeout(50);
+}
+
+test("a guarded write waits in the spool, and is stored once and in order unless its user is erased", async () => {
+  let state = "up";
+  const fetch: typeof globalThis.fetch = async (url, options) => {
+    if (state === "down") throw Object.assign(new Error(), { code: "ECONNREFUSED" });
+    const answer = await globalThis.fetch(url, options);
+    if (state !== "dying") return answer;
+    state = "down";
+    throw new Error("the answer was lost");
+  };
+  const client = new Mnemesh({ fetch });
+  const desk = await (await client.project("spooled")).agent("spooled-desk");
+  const guard = new OutageGuard(client, { warn() {} });
+  const say = (user: string, content: string) =>
+    guard.call("lost", (signal) => desk.forUser(user).appendTurns("pills", [{ role: "user", content }], { signal }));
+  state = "dying";
+  for (const content of ["One tablet", "One tablet", "And a syrup"]) assert.equal(await say("ann", content), undefined);
+  await say("ben", "I keep bees");
+  const saidBy = Date.now();
+  assert.deepEqual(readdirSync(SPOOL).map((name) => statSync(join(SPOOL, name)).mode & 0o777), Array(4).fill(0o600));
+
+  const direct = await (await new Mnemesh().project("spooled")).agent("spooled-desk");
+  await direct.eraseUser("ben");
+  state = "up";
+  await until(async () => !readdirSync(SPOOL).length);
+  const { turns } = await direct.forUser("ann").getSession("pills");
+  assert.deepEqual(turns.map((each) => each.content), ["One tablet", "One tablet", "And a syrup"]);
+  assert.ok(turns.every((each) => Date.parse(each.created_at) <= saidBy));
+  assert.deepEqual((await direct.forUser("ben").api.list()).memories, []);
+});
+
+test("an exchange of OpenClaw outlasts a wrong token and a restart", async () => {
+  const refused = gateway("late-claw", { token: "made-up" });
+  await refused.say(ANN, "I am allergic to walnuts.");
+  assert.match(refused.warnings.join(), /waits in the spool/);
+  const { stored } = gateway("late-claw");
+  await until(async () => !readdirSync(SPOOL).length);
+  assert.deepEqual(await stored(), ["telegram:1 I am allergic to walnuts.", "telegram:1 Noted."]);
+});
+
+test("a spool that takes no more is an error", async () => {
+  process.env.XDG_STATE_HOME = join(mkdtempSync("state-"), "file");
+  writeFileSync(process.env.XDG_STATE_HOME, "");
+  const client = new Mnemesh({ url: "127.0.0.1:1" });
+  const guard = new OutageGuard(client, { warn: assert.fail });
+  await assert.rejects(guard.call("lost", (signal) => client.forUser("ann").remember("Tea", { signal })), SpoolFull);
 });

@@ -39,13 +39,13 @@ test("a repeatable call is sent again until it is answered", async (t) => {
 
 test("new turns are sent again, since they have a key", async (t) => {
   const node = await serve(t, broken, fine);
-  assert.deepEqual(await new Mnemesh({ url: node.url }).appendTurns("s", TURN, { only_new: true }), { ok: true });
+  assert.deepEqual(await new Mnemesh({ url: node.url }).appendTurns("s", TURN), { ok: true });
 });
 
 test("other calls are sent again only if they had no effect", async (t) => {
   const node = await serve(t, refusal(503, "not_active"), broken, broken, refusal(503, "unavailable"));
   const memory = new Mnemesh({ url: node.url });
-  await assert.rejects(memory.appendTurns("s", TURN), { name: "NodeUnavailable", message: /may have taken effect/ });
+  await assert.rejects(memory.api.appendTurns({ session: "s", messages: TURN }), { name: "NodeUnavailable", message: /may have taken effect/ });
   await assert.rejects(memory.api.modify({ id: "a", if_version: "1" }), /may have taken effect/);
   await assert.rejects(memory.eraseUser("ann"), { name: "Refused", code: "unavailable", retryable: true });
   assert.equal(node.calls.length, 4);

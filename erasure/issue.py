@@ -367,7 +367,7 @@ async def pending(
     physical = (*LEFT_BYTES, "pg.log") if SERVER_LOG in ctx.not_covered else LEFT_BYTES
     due = None
     if ctx.settings.physical != MANUAL:
-        due = rewrite_times.due(ctx, at, await rewrite.database_bytes(tx))
+        due = rewrite_times.due(ctx.settings, at, row.due_by, await rewrite.database_bytes(tx))
     window = row.config.get("backup_window_ms")  # as declared when the erasure began
     if window is None and ctx.knows_no_backups():
         window = 0

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from datetime import timedelta
+from datetime import datetime, timedelta
 from enum import Enum, auto
 from functools import partial
 from typing import Final
@@ -21,7 +21,6 @@ from erasure import addenda, tier_registry, tree_heads
 from erasure.addenda import LateChange
 from erasure.certificates import read
 from erasure.erasure_context import ErasureContext, State, StillRunning, reached
-from erasure.issue import SERVER_LOG
 from erasure.offline.schema import AddendumKind
 from erasure.parts import Evidence
 from storage.errors import Conflict, NotFound
@@ -41,12 +40,14 @@ MAX_NAMED: Final = 5
 """Maximum number of them that an error names."""
 PLAN_TABLES: Final = ("erasure_batches", "erasure_items")
 """The lists of records that running erasures delete."""
-DELETED_ROWS: Final = "the deleted rows"
 UNKNOWN_HOLDER: Final = "a transaction or standby that has gone since, or vacuum_defer_cleanup_age"
 MAX_AT_ONCE: Final = 200
 """Number of newest erasures that one rewrite covers, besides the requested one."""
-MAX_SEGMENTS: Final = 256
-"""Maximum number of WAL segments written to replace old ones; 16 MiB each."""
+MAX_OWN_FILLER_BYTES: Final = 4 << 30
+MAX_EXTERNAL_FILLER_BYTES: Final = 192 << 20
+"""The most blank WAL that a rewrite writes to replace old segments, on each kind of server."""
+EDGE_SEGMENTS: Final = 2
+"""The blank segments that are written before and after those that replace old ones."""
 DENIED: Final = "42501"  # SQLSTATE of a missing privilege
 UNSUPPORTED: Final = "0A000"  # SQLSTATE of a function that a managed server has turned off
 STATISTICS: Final = "planner statistics of empty tables"
@@ -225,56 +226,69 @@ async def _rewrite(
     """
     xid = await ctx.db.read(rewrite.next_xid)
     holders = partial(ctx.db.read, rewrite.horizon_holders, xid, catalogs)
-    await _await_release(holders, DELETED_ROWS)
+    await _await_release(holders)
     before = await ctx.db.read(rewrite.files, tables, xid)
     await vacuum()
     after = await ctx.db.read(rewrite.files, tables, xid)
     new = {name: file for name, file in after.items() if file.node != before[name].node}
     if not all(file.is_past for file in new.values()):
-        raise _kept(DELETED_ROWS, await holders() or [UNKNOWN_HOLDER])
+        raise _kept(await holders() or [UNKNOWN_HOLDER])
     return [name for name in tables if name not in new]
 
 
-async def _await_release(holders: Callable[[], Awaitable[list[str]]], what: str) -> None:
+async def _await_release(holders: Callable[[], Awaitable[list[str]]]) -> None:
     """Wait until `holders` finds none. Raises FilesKept with their names."""
     deadline = trio.current_time() + TRANSACTION_WAIT_S
     while found := await holders():
         if trio.current_time() >= deadline:
-            raise _kept(what, found)
+            raise _kept(found)
         await trio.sleep(POLL_S)
 
 
-def _kept(what: str, holders: Sequence[str]) -> FilesKept:
+def _kept(holders: Sequence[str]) -> FilesKept:
     more = f" and {len(holders) - MAX_NAMED} more" if len(holders) > MAX_NAMED else ""
     return FilesKept(
-        f"physical erasure is still pending: PostgreSQL keeps {what} for "
+        "physical erasure is still pending: PostgreSQL keeps the deleted rows for "
         f"{'; '.join(holders[:MAX_NAMED])}{more}. End the transaction, or let the standby or slot "
         "catch up or drop it, then run `mnemesh erase physical` again"
     )
 
 
 async def _renew_log(ctx: ErasureContext, evidence: list[Evidence], not_covered: set[str]) -> None:
-    """Write new WAL segments until all older ones are replaced."""
-    server: WalRetention = await ctx.db.read(rewrite.server)
+    """Replace the old WAL segments, or else list the log as a place where bytes remain."""
+    server = await ctx.db.read(rewrite.server)
     if server.archives or server.replicates:
         not_covered.add(COPIES)
-    log.info("the write-ahead log is renewed")
-    try:
-        position = await ctx.db.read(rewrite.log_position)
-        await rewrite.renew_log(ctx.db, server.now)  # ends the segment with the newest old bytes
-        slots = partial(ctx.db.read, rewrite.log_holders, position)
-        await _await_release(slots, "its old write-ahead log")
-        since = (await ctx.db.read(rewrite.server)).now
-        for _ in range(MAX_SEGMENTS):
-            if not await rewrite.renew_log(ctx.db, since):
-                # The current segment may be a reused one, with old bytes after the new.
-                await rewrite.renew_log(ctx.db, since)
+    if not server.keeps:
+        try:
+            if since := await _replace_segments(ctx, server):
                 value = f"all is newer than {since:%Y-%m-%dT%H:%M:%SZ}"
                 evidence.append(Evidence("segments", "pg_wal", ctx.node.wall(), value))
                 return
-    except DatabaseError as error:
-        if error.sqlstate not in (DENIED, UNSUPPORTED):
-            raise
-    if SERVER_LOG not in ctx.not_covered:
-        raise FilesKept("PostgreSQL is retaining old write-ahead log segments")
+        except DatabaseError as error:
+            if error.sqlstate not in (DENIED, UNSUPPORTED):
+                raise
+        if ctx.has_own_server:
+            raise FilesKept("PostgreSQL is retaining old write-ahead log segments")
     not_covered.add(SERVER_WAL)
+
+
+async def _replace_segments(ctx: ErasureContext, server: WalRetention) -> datetime | None:
+    """Write blank segments until all are newer than the returned time; None if it takes too many.
+
+    PostgreSQL reuses old segments, so that takes about as many bytes as the log has.
+    """
+    most_bytes = MAX_OWN_FILLER_BYTES if ctx.has_own_server else MAX_EXTERNAL_FILLER_BYTES
+    most_segments = most_bytes // server.segment_bytes
+    await rewrite.checkpoint(ctx.db)
+    if await ctx.db.read(rewrite.log_bytes) // server.segment_bytes + EDGE_SEGMENTS > most_segments:
+        return None
+    log.info("the write-ahead log is renewed")
+    await rewrite.renew_log(ctx.db, server.now)  # ends the segment with the newest old bytes
+    since = (await ctx.db.read(rewrite.server)).now
+    for _ in range(most_segments - EDGE_SEGMENTS):
+        if not await rewrite.renew_log(ctx.db, since):
+            # The current segment may be a reused one, with old bytes after the new.
+            await rewrite.renew_log(ctx.db, since)
+            return since
+    return None

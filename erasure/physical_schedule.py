@@ -28,10 +28,15 @@ log = logging.getLogger(__name__)
 INTERVAL_S: Final = 5.0
 QUIET: Final = timedelta(seconds=30)
 """How long a node must have had no recall, write or erasure to count as quiet."""
+LARGE_QUIET: Final = timedelta(minutes=10)
+"""The same for a large database."""
 LAST_HOUR: Final = timedelta(hours=1)
-"""A small node that is never quiet rewrites its files this long before the due time."""
+"""A node that is never quiet rewrites its files this long before the due time."""
 PAUSE_FACTOR: Final = 100
 """The pause after a rewrite, as a multiple of its duration, up to half an hour."""
+LONG_PAUSE: Final = timedelta(days=1)
+"""The least time between two rewrites of a large database that are not due yet. Failures double the
+pause up to this, since each attempt may copy every table."""
 SPARE_BYTES: Final = 128 << 20
 """Free space that a rewrite needs besides a copy of the database."""
 
@@ -42,6 +47,7 @@ class Backlog(msgspec.Struct, frozen=True):
     erasures: int
     due: datetime | None  # of the first; None if no rewrite is scheduled
     waits_for: str | None  # what keeps the schedule from rewriting, and what to do about it
+    overdue_since: datetime | None  # when the first rewrite or erasure was due, if that has passed
 
 
 @dataclass(slots=True)
@@ -62,6 +68,8 @@ class PhysicalSchedule:
         self._read_to = 0  # the ledger entry of the newest document in `_pending`
         self._activity = _Activity()
         self._resting_until: datetime | None = None
+        self._rewritten_at: datetime | None = None
+        self._pause = timedelta()
         self._failure: str | None = None
 
     @property
@@ -76,7 +84,11 @@ class PhysicalSchedule:
             return None
         size = await self._ctx.db.read(rewrite.database_bytes)
         due = self._due(waiting, size)
-        return Backlog(len(waiting), due, self._obstacle(size) or self._failure)
+        settings = self._ctx.settings
+        deadline = min(rewrite_times.deadline(settings, x.since, x.due_by) for x in waiting)
+        first = min(deadline, due or deadline)
+        overdue_since = first if first < self._ctx.node.wall() else None
+        return Backlog(len(waiting), due, self._obstacle(size) or self._failure, overdue_since)
 
     async def tick(self) -> None:
         """Rewrite the files if it is time, and record the backups that have expired."""
@@ -84,7 +96,7 @@ class PhysicalSchedule:
         if ctx.settings.physical == MANUAL:
             return
         if waiting := await self._waiting():
-            await self._rewrite(waiting, is_quiet=await self._is_quiet())
+            await self._rewrite(waiting, quiet_for=await self._quiet_for())
         today = ctx.node.wall().date()
         has_window = ctx.settings.backup_window_ms is not None
         if expired := [
@@ -98,9 +110,9 @@ class PhysicalSchedule:
     async def catch_up(self) -> None:
         """At the start, do an overdue rewrite: the node may run only for seconds at a time."""
         if self._ctx.settings.physical == AUTO and (waiting := await self._waiting()):
-            await self._rewrite(waiting, is_quiet=False)
+            await self._rewrite(waiting, quiet_for=None)
 
-    async def _rewrite(self, waiting: list[LeftBytes], *, is_quiet: bool) -> None:
+    async def _rewrite(self, waiting: list[LeftBytes], *, quiet_for: timedelta | None) -> None:
         ctx = self._ctx
         now = ctx.node.wall()
         window = ctx.settings.window
@@ -112,9 +124,10 @@ class PhysicalSchedule:
         due = self._due(waiting, size)
         if due is None or self._obstacle(size):
             return
-        if window is None and not is_quiet and now < due - LAST_HOUR:
+        if window is None and now < due - LAST_HOUR and not self._is_good_moment(size, quiet_for):
             return
         began = time.monotonic()
+        least_pause = 2 * self._pause if self._failure else timedelta()
         try:
             await physical.clean_all(ctx, [each.erasure_id for each in waiting])
         except MnemeshError as error:  # shown in the status until a rewrite succeeds
@@ -122,25 +135,39 @@ class PhysicalSchedule:
             self._failure = str(error)
         else:
             self._failure = None
+            self._rewritten_at = ctx.node.wall()
+            least_pause = timedelta()
         finally:
             pause = timedelta(seconds=PAUSE_FACTOR * (time.monotonic() - began))
-            self._resting_until = ctx.node.wall() + min(pause, LAST_HOUR / 2)
+            self._pause = max(min(pause, LAST_HOUR / 2), min(least_pause, LONG_PAUSE))
+            self._resting_until = ctx.node.wall() + self._pause
+
+    def _is_good_moment(self, size: int, quiet_for: timedelta | None) -> bool:
+        """Whether a rewrite that is not due yet is unlikely to keep anybody waiting."""
+        if quiet_for is None:
+            return False
+        if not rewrite_times.is_large(size):
+            return quiet_for >= QUIET
+        last = self._rewritten_at
+        has_rested = last is None or self._ctx.node.wall() - last >= LONG_PAUSE
+        return has_rested and quiet_for >= LARGE_QUIET
 
     def _due(self, waiting: list[LeftBytes], size: int) -> datetime | None:
         """The first due time: a signed one, or the one that the present settings give."""
-        planned = rewrite_times.due(self._ctx, min(each.since for each in waiting), size)
-        if planned is None:
+        settings = self._ctx.settings
+        if settings.physical == MANUAL:
             return None
-        return min([planned, *(each.due for each in waiting if each.due is not None)])
+        planned = [rewrite_times.due(settings, each.since, each.due_by, size) for each in waiting]
+        signed = [each.due for each in waiting]
+        return min(each for each in (*planned, *signed) if each is not None)
 
     def _obstacle(self, size: int) -> str | None:
         ctx = self._ctx
-        by_hand = "or run `mnemesh erase physical`"
         if ctx.settings.physical == MANUAL:
-            return f"erasure.physical is manual: set it to auto or to a window, {by_hand}"
-        if rewrite_times.due(ctx, ctx.node.wall(), size) is None:
-            what = "is large" if ctx.has_own_server else "is on an external server"
-            return f"the database {what}: set erasure.physical to a window, {by_hand}"
+            return (
+                "erasure.physical is manual: set it to auto or to a window, or run "
+                "`mnemesh erase physical`"
+            )
         needed = size + SPARE_BYTES
         if ctx.has_own_server and shutil.disk_usage(self._folder).free < needed:
             return f"the rewrite needs {needed >> 20:,} MiB of free disk space: free up space"
@@ -157,10 +184,10 @@ class PhysicalSchedule:
                     del self._pending[each.erasure_id]
         return [each for each in self._pending.values() if each.has_bytes]
 
-    async def _is_quiet(self) -> bool:
+    async def _quiet_for(self) -> timedelta:
         node = self._ctx.node
         seen = self._activity
         marks = node.foreground.until, await self._ctx.db.read(rewrite.last_write), self._read_to
         if marks != seen.marks or seen.at is None:
             seen.marks, seen.at = marks, node.wall()
-        return node.wall() - seen.at >= QUIET
+        return node.wall() - seen.at

@@ -5,20 +5,34 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from typing import Final
 
-from erasure.erasure_context import ErasureContext
-from erasure.settings import AUTO
+from erasure.settings import MANUAL, ErasureSettings
 
 WITHIN: Final = timedelta(days=1)
+LARGE_WITHIN: Final = timedelta(days=7)
 LARGE_BYTES: Final = 512 << 20
-"""The size of a database above which a rewrite blocks requests for too long to come unannounced."""
+"""The size of a database above which a rewrite blocks requests for long enough to be noticed."""
 
 
-def due(ctx: ErasureContext, deleted_at: datetime, database_bytes: int) -> datetime | None:
+def is_large(database_bytes: int) -> bool:
+    """Whether the schedule rewrites a database of this size seldom, and waits longer for quiet."""
+    return database_bytes > LARGE_BYTES
+
+
+def deadline(settings: ErasureSettings, deleted_at: datetime, due_by: datetime) -> datetime:
+    """The erasure's due date, or a new period if it deleted later, as after a legal hold."""
+    return due_by if due_by > deleted_at else deleted_at + timedelta(milliseconds=settings.due_ms)
+
+
+def due(
+    settings: ErasureSettings, deleted_at: datetime, due_by: datetime, database_bytes: int
+) -> datetime | None:
     """The time by which the schedule rewrites the files after a deletion; None if it never does.
 
     With a window, that is the end of the first window that begins afterwards.
     """
-    if (window := ctx.settings.window) is not None:
+    if settings.physical == MANUAL:
+        return None
+    if (window := settings.window) is not None:
         return window.next_end(deleted_at)
-    is_small = ctx.has_own_server and database_bytes <= LARGE_BYTES
-    return deleted_at + WITHIN if ctx.settings.physical == AUTO and is_small else None
+    within = LARGE_WITHIN if is_large(database_bytes) else WITHIN
+    return min(deleted_at + within, deadline(settings, deleted_at, due_by))

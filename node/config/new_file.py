@@ -25,8 +25,8 @@ auth:
 #   advertise: host.example:3851
 
 # Certificates state that the node has made no backups until you run `mnemesh backup`. If you back
-# up this folder in any way, say how long you keep the backups. A database of more than 512 MiB
-# needs a daily window in UTC in which erased bytes leave its files.
+# up this folder in any way, say how long you keep the backups. After an erasure, the node rewrites
+# its database files at a quiet moment, unless you give it a daily window in UTC.
 # erasure:
 #   backup_window: 30d
 #   physical: 02:00-04:00

@@ -254,7 +254,7 @@ class ErasureSection(Section):
     # none, until `mnemesh backup` first runs.
     backup_window: Hot[_BackupWindow | None] = "auto"
     # The node rewrites its database files after an erasure on command (`manual`), at a quiet moment
-    # (`auto`), or in a daily window in UTC such as 02:00-04:00.
+    # before the erasure is due (`auto`), or in a daily window in UTC such as 02:00-04:00.
     physical: Hot[str] = "auto"
     # When an erasure closes without the answer of a peer, its evidence gives that peer this much
     # more time (at least 1d). The node never revokes the peer by itself.

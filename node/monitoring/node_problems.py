@@ -17,7 +17,6 @@ import trio
 from cryptography import x509
 
 from erasure.offline.signed_json import keyid
-from erasure.settings import MANUAL
 from node.services import Services
 from node.telemetry.log_lines import reason
 from node.telemetry.problem_list import NodeProblem
@@ -80,15 +79,14 @@ async def database_problems(services: Services) -> AsyncIterator[NodeProblem]:
             due,
             erasure=erasure_id,
         )
-    is_scheduled = services.erasure.settings.physical != MANUAL
-    left = await services.workers.physical.backlog() if is_scheduled else None
-    if left is not None and (left.due is None or left.due < now):
+    left = await services.workers.physical.backlog()
+    if left is not None and left.overdue_since is not None:
         yield NodeProblem(
             "physical_overdue",
-            "erased bytes are still in the database files, and the schedule has not removed them",
+            "erased bytes are still in the database files, although their rewrite is overdue",
             left.waits_for
             or "keep the node running in its window, or run `mnemesh erase physical`",
-            left.due,
+            left.overdue_since,
         )
 
 

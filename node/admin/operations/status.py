@@ -155,7 +155,7 @@ class ErasedBytes(Result):
     """The erasures whose bytes are still in the database files, and when their rewrite is due."""
 
     erasures: int
-    due: Time | None  # None if the schedule `erasure.physical` does not cover it
+    due: Time | None  # None if `erasure.physical` is manual
     waits_for: str | None
 
 

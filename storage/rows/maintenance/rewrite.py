@@ -3,7 +3,8 @@
 DELETE and VACUUM leave such bytes in pages, indexes, the planner's statistics and the write-ahead
 log.
 
-The log is cycled by filling it with blank messages, which needs no superuser.
+The log is cycled by filling it with blank messages, which needs no superuser. A server that keeps
+or ships its log would store that filler too, so it gets none.
 """
 
 from __future__ import annotations
@@ -30,12 +31,14 @@ DOCUMENTS_AT_ONCE: Final = 50
 
 @dataclass(frozen=True, slots=True)
 class WalRetention:
-    """The server's version and clock, and whether its WAL is archived or replicated."""
+    """The server's version and clock, and what it does with its WAL."""
 
     version: int
     now: datetime  # its clock
     archives: bool  # WAL archiving is on
     replicates: bool  # a standby or a replication slot exists
+    keeps: bool  # for `wal_keep_size`, an archive, a standby or a slot that is in use
+    segment_bytes: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +56,7 @@ class LeftBytes:
     erasure_id: str
     entry: int  # of that document in the ledger
     since: datetime  # when it was signed
+    due_by: datetime  # the erasure's own due date
     has_bytes: bool  # in the database files
     due: datetime | None  # their rewrite
     has_backups: bool
@@ -65,7 +69,7 @@ async def left_bytes(tx: Tx, node_id: NodeId, after: int) -> list[LeftBytes]:
     return [_stated_as_left(*row) async for rows in pages for row in rows]
 
 
-def _stated_as_left(erasure_id: str, entry: int, stored: bytes) -> LeftBytes:
+def _stated_as_left(erasure_id: str, entry: int, due_by: datetime, stored: bytes) -> LeftBytes:
     envelope = json.loads(unpack(stored))
     stated = json.loads(b64decode(envelope["payload"]))["predicate"]
     pending = stated["pending"]
@@ -79,6 +83,7 @@ def _stated_as_left(erasure_id: str, entry: int, stored: bytes) -> LeftBytes:
         erasure_id=erasure_id,
         entry=entry,
         since=datetime.fromisoformat(stated.get("completed_at") or stated["at"]),
+        due_by=due_by,
         has_bytes=bool(pending["physical"]),
         due=datetime.fromisoformat(due) if due else None,
         has_backups=stance != "none",
@@ -115,14 +120,9 @@ async def horizon_holders(tx: Tx, xid: str, catalogs: bool) -> list[str]:
     return [row["holder"] for row in rows]
 
 
-async def log_position(tx: Tx) -> str:
-    """The end of the write-ahead log."""
-    return str(await tx.fetchval(SQL.log_position))
-
-
-async def log_holders(tx: Tx, position: str) -> list[str]:
-    """The replication slots that keep the write-ahead log from before `position`, in words."""
-    return [row["holder"] for row in await tx.fetch(SQL.log_holders, position=position)]
+async def log_bytes(tx: Tx) -> int:
+    """The size of the write-ahead log, with the segments that are kept for reuse."""
+    return int(await tx.fetchval(SQL.log_bytes))
 
 
 async def files(tx: Tx, tables: Sequence[str], xid: str) -> dict[str, TableFile]:
@@ -151,10 +151,15 @@ async def rewrite_statistics(db: Database) -> None:
     await db.maintain(SQL.rewrite_statistics)
 
 
+async def checkpoint(db: Database) -> None:
+    """Let the server delete or recycle the WAL segments that it no longer needs."""
+    await db.maintain(SQL.checkpoint)
+
+
 async def renew_log(db: Database, since: datetime) -> int:
     """Write a WAL segment and checkpoint; returns how many segments from before `since` remain."""
     await db.maintain(SQL.fill_log)
-    await db.maintain(SQL.checkpoint)
+    await checkpoint(db)
     return await db.read(_older_segments, since)
 
 

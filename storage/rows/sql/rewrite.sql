@@ -33,10 +33,14 @@ WHERE c.relname = ANY (:tables::text[])
   AND (c.relnamespace = 'public'::regnamespace OR c.oid = 'pg_catalog.pg_statistic'::regclass);
 
 -- name: server
--- The server's version and clock, and whether its WAL is archived or replicated.
+-- The server's version and clock, and what it does with its WAL.
 SELECT current_setting('server_version_num')::int AS version, clock_timestamp() AS now,
        current_setting('archive_mode') <> 'off' AS archives,
-       EXISTS (SELECT FROM pg_replication_slots) OR EXISTS (SELECT FROM pg_stat_replication) AS replicates;
+       EXISTS (SELECT FROM pg_replication_slots) OR EXISTS (SELECT FROM pg_stat_replication) AS replicates,
+       pg_size_bytes(current_setting('wal_keep_size')) > 0 OR current_setting('archive_mode') <> 'off'
+           OR EXISTS (SELECT FROM pg_replication_slots WHERE restart_lsn IS NOT NULL)
+           OR EXISTS (SELECT FROM pg_stat_replication) AS keeps,
+       pg_size_bytes(current_setting('wal_segment_size')) AS segment_bytes;
 
 -- name: next_xid
 -- A transaction id above those of all finished transactions.
@@ -65,14 +69,9 @@ SELECT holder FROM (
 ) AS found
 WHERE age > age(:xid::text::xid) ORDER BY age DESC, only_reads, holder;
 
--- name: log_position
--- The end of the write-ahead log.
-SELECT pg_current_wal_lsn()::text;
-
--- name: log_holders
--- The replication slots that keep the write-ahead log from before a position.
-SELECT format('the replication slot %s', slot_name) AS holder FROM pg_replication_slots
-WHERE restart_lsn < :position::text::pg_lsn ORDER BY restart_lsn;
+-- name: log_bytes
+-- The size of the write-ahead log.
+SELECT coalesce(sum(size), 0)::bigint FROM pg_ls_waldir();
 
 -- name: fill_log
 -- Write a segment of the write-ahead log.
@@ -91,11 +90,12 @@ SELECT count(*) FROM pg_ls_waldir() WHERE modification <= :since;
 -- name: newest_documents
 -- The newest certificate, receipt or addendum of this node, for each erasure that has one after a
 -- ledger entry.
-SELECT erasure_id, ledger_seq, envelope
+SELECT d.erasure_id, d.ledger_seq, e.due_by, d.envelope
 FROM (SELECT DISTINCT ON (erasure_id) erasure_id, ledger_seq, envelope FROM erasure_documents
       WHERE node_id = :node_id AND ledger_seq > :after AND doc IN ('certificate', 'receipt', 'addendum')
       ORDER BY erasure_id, ledger_seq DESC) d
-ORDER BY ledger_seq;
+JOIN erasures e USING (erasure_id)
+ORDER BY d.ledger_seq;
 
 -- name: database_bytes
 -- The size of the database; unlike the size of a table, it takes no lock.

@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
-from unittest.mock import AsyncMock
 
 import asyncpg
 import pytest
@@ -134,11 +133,57 @@ async def not_covered(node: ErasureNode, name: str) -> list[str]:
     return list(predicate(addendum).get("not_covered", []))
 
 
-async def test_a_live_standby_and_an_archive_are_each_named(
-    asyncio_thread: AsyncioThread, tmp_path: Path, wall: Wall, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("statements", "listed"),
+    [
+        (["ALTER SYSTEM SET wal_keep_size = '2GB'"], [physical.SERVER_WAL]),
+        (
+            ["SELECT pg_create_physical_replication_slot('away', true)"],
+            [physical.COPIES, physical.SERVER_WAL],
+        ),
+        (
+            [
+                "ALTER SYSTEM SET min_wal_size = '1GB'",
+                *["SELECT pg_logical_emit_message(false, 'm', ''), pg_switch_wal()"] * 12,
+            ],
+            [physical.SERVER_WAL],
+        ),
+        (["REVOKE pg_checkpoint FROM mnemesh"], [physical.SERVER_WAL]),
+    ],
+    ids=["wal_keep_size", "slot", "min_wal_size", "no checkpoints"],
+)
+async def test_a_log_that_the_server_keeps_is_listed_and_gets_no_filler(
+    asyncio_thread: AsyncioThread,
+    tmp_path: Path,
+    wall: Wall,
+    statements: list[str],
+    listed: list[str],
 ) -> None:
-    """No segments are replaced here: the standby has no slot, and could lose its place."""
-    monkeypatch.setattr(rewrite, "renew_log", AsyncMock(return_value=0))
+    position = "SELECT pg_current_wal_lsn() - '0/0'"
+    with readable_folder() as folder:
+        made = make_server(folder / "pg")
+        await migrate(asyncio_thread, made.dsn)
+        made.sql(*statements, "SELECT pg_reload_conf()")
+        before = int(made.sql(position))
+        async with open_database(asyncio_thread, made.dsn, SETTINGS) as database:
+            node = make_node(database, tmp_path, wall)
+            node.ctx.has_own_server = False
+            assert await not_covered(node, "a1") == listed
+        assert int(made.sql(position)) - before < 16 << 20
+
+
+async def test_an_external_log_that_nothing_keeps_loses_the_erased_bytes(
+    origin: ErasureNode, server: PostgresServer
+) -> None:
+    origin.ctx.has_own_server = False
+    server.sql(f"SELECT pg_logical_emit_message(true, 'm', '{MARKER}')")
+    assert physical.SERVER_WAL not in await not_covered(origin, "external")
+    assert files_with(server.folder / "pg_wal", MARKER) == set()
+
+
+async def test_a_live_standby_and_an_archive_are_each_named(
+    asyncio_thread: AsyncioThread, tmp_path: Path, wall: Wall
+) -> None:
     with readable_folder() as folder:
         primary = make_server(folder / "pg")
         await migrate(asyncio_thread, primary.dsn)
@@ -152,7 +197,7 @@ async def test_a_live_standby_and_an_archive_are_each_named(
         standby = primary.copy("standby")
         streams = "SELECT 1 FROM pg_stat_replication WHERE state = 'streaming'"
         wait_until(lambda: primary.sql(streams), LIMIT, "the standby")
-        assert await erase("replicated") == [physical.COPIES]
+        assert await erase("replicated") == [physical.COPIES, physical.SERVER_WAL]
 
         primary.sql(
             "ALTER SYSTEM RESET synchronous_standby_names",
@@ -162,4 +207,4 @@ async def test_a_live_standby_and_an_archive_are_each_named(
         for one in (standby, primary):
             run(one.folder, "pg_ctl", "stop", "-w")
         primary.start()
-        assert await erase("archived") == [physical.COPIES]
+        assert await erase("archived") == [physical.COPIES, physical.SERVER_WAL]

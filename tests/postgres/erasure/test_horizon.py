@@ -134,13 +134,8 @@ async def test_a_holder_that_the_wait_missed_is_found_in_the_new_files(
             "SELECT pg_drop_replication_slot('feed')",
             "deleted rows for the replication slot feed",
         ),
-        (
-            "SELECT pg_create_physical_replication_slot('gone', true)",
-            "SELECT pg_drop_replication_slot('gone')",
-            "write-ahead log for the replication slot gone",
-        ),
     ],
-    ids=["prepared", "logical slot", "physical slot"],
+    ids=["prepared", "logical slot"],
 )
 async def test_what_outlives_a_session_is_named(
     origin: ErasureNode, server: PostgresServer, begin: str, end: str, cause: str

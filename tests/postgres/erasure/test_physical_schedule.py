@@ -141,17 +141,63 @@ async def test_a_small_node_waits_for_a_quiet_moment_but_not_beyond_a_day(
     assert len(rewrites) == 3
 
 
-async def test_a_large_node_rewrites_only_in_its_window_and_with_room_on_the_disk(
+async def test_an_external_database_is_rewritten_by_default(
+    edge: Edge, rewrites: list[None]
+) -> None:
+    edge.world.services.erasure.has_own_server = False
+    assert "physical_due" in await erased(edge.world, physical="auto")
+    for _ in range(2):
+        await after(edge.world, seconds=31)
+    assert len(rewrites) == 1
+
+
+async def test_a_large_node_waits_for_a_long_quiet_once_a_day_but_not_beyond_the_due_date(
+    edge: Edge, rewrites: list[None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    world, ask = edge.world, partial(edge.post, "/api/memory/recall", {"query": "tea"})
+    monkeypatch.setattr(rewrite_times, "LARGE_BYTES", 1)
+    due = iso_time(world.now[0] + timedelta(days=7))
+    assert (await erased(world, physical="auto"))["physical_due"][:19] == due[:19]
+    for minutes, count in ((0, 0), (9, 0), (2, 1)):
+        await after(world, minutes=minutes)
+        assert len(rewrites) == count
+
+    await erased(world, physical="auto")
+    for hours, count in ((0, 1), (23, 1), (2, 2)):
+        await after(world, hours=hours)
+        assert len(rewrites) == count
+
+    await erased(world, physical="auto", due_ms=2 * 86_400_000)
+    for hours, count in ((46, 2), (1, 3)):
+        await after(world, ask, hours=hours)
+        await after(world, seconds=1)
+        assert len(rewrites) == count
+    assert (await edge.get("/api/status")).json()["problems"] == []
+
+
+async def test_a_rewrite_that_keeps_failing_is_tried_ever_less_often_and_fails_the_status(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    attempts: list[None] = []
+
+    async def fail(*_: object) -> None:
+        attempts.append(None)
+        raise physical.FilesKept("grant it MAINTAIN")
+
+    monkeypatch.setattr(physical, "_rewrite_tables", fail)
+    monkeypatch.setattr(physical_schedule, "PAUSE_FACTOR", 10**9)
+    await erased(edge.world, physical="auto")
+    for _ in range(30):
+        await after(edge.world, hours=1)
+    (problem,) = (await edge.get("/api/status")).json()["problems"]
+    assert (len(attempts), problem["code"]) == (6, "physical_overdue")
+    assert "MAINTAIN" in problem["todo"]
+
+
+async def test_a_node_with_a_window_rewrites_only_in_it_and_with_room_on_the_disk(
     edge: Edge, rewrites: list[None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     world = edge.world
-    monkeypatch.setattr(rewrite_times, "LARGE_BYTES", 1)
-    assert "physical_due" not in await erased(world, physical="auto")
-    for _ in range(2):
-        await after(world, days=2)
-    (problem,) = (await edge.get("/api/status")).json()["problems"]
-    assert (problem["code"], "is large" in problem["todo"]) == ("physical_overdue", True)
-
     world.now[0] = world.now[0].replace(hour=12, minute=0, second=0) + timedelta(days=1)
     due = (await erased(world, physical="23:30-01:00"))["physical_due"]
     assert due == f"{world.now[0] + timedelta(days=1):%Y-%m-%d}T01:00:00Z"
@@ -161,7 +207,7 @@ async def test_a_large_node_rewrites_only_in_its_window_and_with_room_on_the_dis
         await after(world, hours=1)
         backlog = await world.services.workers.physical.backlog()
     assert backlog is not None
-    assert (rewrites, backlog.erasures, "disk space" in str(backlog.waits_for)) == ([], 2, True)
+    assert (rewrites, backlog.erasures, "disk space" in str(backlog.waits_for)) == ([], 1, True)
     await after(world, minutes=30)
     assert (len(rewrites), await world.services.workers.physical.backlog()) == (1, None)
 
@@ -192,7 +238,7 @@ async def test_backups_are_pending_once_the_node_has_made_one_and_until_they_exp
     assert len(rewrites) == 1
 
 
-async def test_a_manual_schedule_keeps_waiting_for_the_command(
+async def test_a_manual_schedule_waits_for_the_command_and_fails_the_status_at_the_due_date(
     edge: Edge, rewrites: list[None]
 ) -> None:
     assert "physical_due" not in json.dumps(await erased(edge.world))
@@ -200,6 +246,9 @@ async def test_a_manual_schedule_keeps_waiting_for_the_command(
         await after(edge.world, days=2)
     status = (await edge.get("/api/status")).json()
     assert (rewrites, status["problems"], status["erased_bytes"]["due"]) == ([], [], None)
+    await after(edge.world, days=27)
+    (problem,) = (await edge.get("/api/status")).json()["problems"]
+    assert (rewrites, problem["code"]) == ([], "physical_overdue")
 
 
 @pytest.mark.parametrize("text", ["on", "", "2-4", "02:00-02:00", "02:00-24:00", "02:00"])

@@ -5,6 +5,7 @@ repeats them. Without one, only peers know some of them. So that start also exch
 content (memories) until an up-to-date member of each project has sent its tombstones and fences
 (signed erasure markers). Peers also return the lost end of its ledger, with its signed documents,
 and what was erased since the backup is erased again. No peer knows which tokens were revoked.
+A restore with neither a keyring nor peers is refused, unless the operator accepts the loss.
 """
 
 from __future__ import annotations
@@ -16,7 +17,6 @@ import shutil
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from pathlib import Path
 from typing import Final, Literal
 
@@ -53,7 +53,7 @@ from node.workers.settings import retention_settings
 from storage.backups import binding
 from storage.backups.keyring import Keyring, open_keyring
 from storage.backups.sealed_file import SealedReader
-from storage.backups.tables import LeftOut, load_dump, load_tables
+from storage.backups.tables import Check, LeftOut, load_dump, load_tables
 from storage.durable_files import write_file
 from storage.errors import Conflict
 from storage.identity.keyring import KeyStore
@@ -67,6 +67,7 @@ from storage.postgres.pool import Database, Tx, open_database
 from storage.rows.deletion import deletion_log, erasures, ledger, scopes
 from storage.rows.local import generations, issued_tokens, node_state
 from storage.rows.memory import revisions
+from storage.rows.mesh import peers
 
 log = logging.getLogger(__name__)
 
@@ -79,9 +80,14 @@ GAVE_UP: Final = "restored_alone"
 """The key in `node_state` from when `--alone` ends the wait for peers until the next start."""
 WAITING: Final = (
     "restored from a backup, waiting for the deletions of the other nodes in {}; if none of them "
-    "exists any more: mnemesh restore --finish --alone"
+    "exists any more: mnemesh restore --finish --alone --accept"
 )
 """`not_ready` of a restored node, with the names of its projects."""
+UNKNOWABLE: Final = (
+    "this restore cannot learn what was deleted since the backup, so the node would serve erased "
+    "users and forgotten memories again: {}. Name the node's current keyring with --keyring if it "
+    "has one. Otherwise pass --accept, and repeat the deletions from your own records"
+)
 
 
 class RepeatedErasure(msgspec.Struct, frozen=True):
@@ -204,13 +210,15 @@ async def restore_backup(
     catch_up: bool,
     keep_tokens: bool = False,
     keyring_path: Path | None = None,
+    accept: bool = False,
 ) -> tuple[Manifest, Restored]:
     """Make a workspace (a node's folder) from a backup; a failure leaves none.
 
     `catch_up` is whether the next start waits for the deletions of peers, which keep them for a
     limited time. Unless the keyring knows the revocations or `keep_tokens` is set, all tokens end;
-    see also `keeps_tokens_unasked`. Raises Conflict when the workspace or the external database is
-    not empty, BackupRefused, KeyringRefused, DumpFailed.
+    see also `keeps_tokens_unasked`. `accept` allows a restore that cannot learn the later
+    deletions. Raises Conflict when the workspace or the external database is not empty,
+    BackupRefused, KeyringRefused, DumpFailed.
     """
     _check_empty(workspace)
     manifest = await trio.to_thread.run_sync(read_backup, folder, say)
@@ -239,8 +247,14 @@ async def restore_backup(
                 f"{folder}: a node with a cluster key needs an external database; set MNEMESH_DSN"
             )
         keep_tokens = keep_tokens or keeps_tokens_unasked(manifest, catch_up=catch_up)
+
+        async def check(tx: Tx) -> None:
+            if not (accept or await _is_covered_by(tx, keyring)):
+                await _require_peers(tx, keyring, catch_up=catch_up)
+
         async with _empty_database(workspace, config) as (asyncio_thread, target):
-            left_out = await _fill(asyncio_thread, target, folder, manifest, keyring, say)
+            say("restoring the database")
+            left_out = await asyncio_thread.call(_fill, target, folder, manifest, keyring, check)
             async with open_database(asyncio_thread, target) as db:
                 done = await _mark(workspace, db, keyring, now, catch_up, keep_tokens)
     erased = {"erased_keys": len(left_out.keys), "erased_memories": left_out.memories}
@@ -261,12 +275,13 @@ async def finish_restore(
     catch_up: bool,
     keep_tokens: bool = False,
     keyring_path: Path | None = None,
+    accept: bool = False,
 ) -> Restored:
     """Accept a database that was restored with other tools; the node must be stopped.
 
     Missing ledger entries are appended from the file copy. A file that diverges from the database
-    is renamed and kept as evidence. `keyring_path` replaces that of the configuration. Raises
-    BackupRefused and KeyringRefused.
+    is renamed and kept as evidence. `keyring_path` replaces that of the configuration, and
+    `accept` is as in `restore_backup`. Raises BackupRefused and KeyringRefused.
     """
     if catch_up and (seen_ms := await db.read(node_state.last_seen_ms)) is not None:
         _check_age("the database", now - datetime.fromtimestamp(seen_ms / 1000, UTC), config)
@@ -278,6 +293,9 @@ async def finish_restore(
             keyring = stack.enter_context(open_keyring(path))
             await trio.to_thread.run_sync(keyring.verify)
         is_logged = await _knows_revocations(workspace, db)
+        is_recorded = is_logged and not await db.read(_waits_for_unknown)
+        if not (accept or is_recorded or await db.read(_is_covered_by, keyring)):
+            await db.read(_require_peers, keyring, catch_up=catch_up)
         done = await _mark(workspace, db, keyring, now, catch_up, keep_tokens, is_logged=is_logged)
     if keyring_path is not None:
         _set_keyring(workspace, keyring_path, os.environ)
@@ -301,6 +319,12 @@ async def _knows_revocations(workspace: Workspace, db: Database) -> bool:
     with deletion_log.open_deletion_log(folder) as deletions:
         position = await db.read(deletion_log.position, deletions.key) or 0
         return all(number == position + 1 for number, _ in deletions.after(position, 1))
+
+
+async def _waits_for_unknown(tx: Tx) -> bool:
+    """Whether a restore has left it to the peers to return the deletions, and still waits."""
+    keys = (node_state.RESTORED, node_state.UNKNOWN_DELETIONS)
+    return None not in [await node_state.get(tx, key) for key in keys]
 
 
 def _replace_token_secret(workspace: Workspace) -> None:
@@ -338,14 +362,11 @@ async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str
     while missing := _without_deletions(services):
         if went_back.is_known(services):  # no deletions will come, and the node says why
             return True
-        reason = WAITING.format(", ".join(missing))
-        if services.lifecycle.not_ready != reason:
-            services.lifecycle.wait(reason)
-            announce(reason)
+        _say_waiting(services, missing, announce)
         if stop.is_set():
             return False
         await trio.sleep(POLL_S)
-    if not await _fetch_ledger(services, stop):
+    if not await _fetch_ledger(services, stop, announce):
         return False
     ctx = services.erasure
     await services.db.transact(_log_restore, services.local)
@@ -380,8 +401,21 @@ async def _caught_up(tx: Tx, *, has_peers: bool, is_in_step: bool) -> None:
         await node_state.put(tx, node_state.UNKNOWN_DELETIONS, node_state.FROM_PEERS)
 
 
-async def _fetch_ledger(services: Services, stop: trio.Event) -> bool:
-    """Get the lost end of the ledger from the peers that keep it; False when `stop` comes first."""
+def _say_waiting(services: Services, projects: list[str], announce: Callable[[str], None]) -> None:
+    reason = WAITING.format(", ".join(projects))
+    if services.lifecycle.not_ready != reason:
+        services.lifecycle.wait(reason)
+        announce(reason)
+
+
+async def _fetch_ledger(
+    services: Services, stop: trio.Event, announce: Callable[[str], None]
+) -> bool:
+    """Get the lost end of the ledger from the peers that keep it; False when `stop` comes first.
+
+    Without a keyring, only that ledger has the erasures of private data, so one peer must answer.
+    """
+    needs_answer = await services.db.read(_waits_for_unknown)
     ctx = services.erasure
     members = services.mesh.members
     keepers = ledger_copies.keepers(services.access.current, services.local.node_id)
@@ -400,8 +434,14 @@ async def _fetch_ledger(services: Services, stop: trio.Event) -> bool:
         size = head.size if head else 0
         if size != earlier_size:
             deadline = trio.current_time() + LEDGER_S
-        if stop.is_set() or trio.current_time() >= deadline:
+        if stop.is_set():
             break
+        if trio.current_time() >= deadline:
+            if ctx.answered or not needs_answer or went_back.is_known(services):
+                break
+            projects = services.access.current.projects.values()
+            names = sorted(each.name for each in projects if not awaited.isdisjoint(each.nodes))
+            _say_waiting(services, names, announce)
         await trio.sleep(POLL_S)
     return not stop.is_set()
 
@@ -449,19 +489,30 @@ async def _empty_database(
 
 
 async def _fill(
-    asyncio_thread: AsyncioThread,
-    target: Target,
-    folder: Path,
-    manifest: Manifest,
-    keyring: Keyring | None,
-    say: ProgressCallback,
+    target: Target, folder: Path, manifest: Manifest, keyring: Keyring | None, check: Check
 ) -> LeftOut:
-    say("restoring the database")
     is_newer = manifest.schema > migrate.schema_version()
     if keyring and isinstance(manifest, KeyringManifest) and manifest.encrypted:
         reader = SealedReader(folder / SEALED_TABLES, keyring, manifest.backup_id)
-        return await asyncio_thread.call(partial(load_tables, target, reader, is_newer=is_newer))
-    return await asyncio_thread.call(partial(load_dump, target, folder / DUMP, is_newer=is_newer))
+        return await load_tables(target, reader, check, is_newer=is_newer)
+    return await load_dump(target, folder / DUMP, check, is_newer=is_newer)
+
+
+async def _is_covered_by(tx: Tx, keyring: Keyring | None) -> bool:
+    """Whether the keyring has recorded all deletions that the database lacks."""
+    if keyring is None:
+        return False
+    position = await binding.position(tx, keyring)
+    return position is not None and position >= keyring.pruned_to()
+
+
+async def _require_peers(tx: Tx, keyring: Keyring | None, *, catch_up: bool) -> None:
+    """Raise BackupRefused unless the next start gets the later deletions from other nodes."""
+    if catch_up and await peers.has_other_members(tx):
+        return
+    record = "no keyring was named" if keyring is None else "the keyring begins after the backup"
+    others = "the node has no peers" if catch_up else "--alone asks no peer"
+    raise BackupRefused(UNKNOWABLE.format(f"{record}, and {others}"))
 
 
 async def _mark(
@@ -475,12 +526,11 @@ async def _mark(
     is_logged: bool = False,
 ) -> Restored:
     """Prepare the first start. `is_logged`: the workspace has logged what the database lacks."""
-    knows = is_logged
+    knows = is_logged or await db.read(_is_covered_by, keyring)
     to_repeat = 0
     has_new_secret = False
     if keyring is not None:
         position = await db.read(binding.position, keyring)
-        knows = knows or (position is not None and position >= keyring.pruned_to())
         to_repeat = keyring.newest() - max(position or 0, keyring.pruned_to())
         marks = {keyring.token_mark(), keyring_start.token_mark(workspace)}
         has_new_secret = not is_logged and len(marks - {None}) > 1

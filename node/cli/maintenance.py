@@ -304,6 +304,12 @@ async def _any_database(
     help="Start without fetching deletions from other nodes, because none of them exists any more.",
 )
 @click.option(
+    "--accept",
+    is_flag=True,
+    help="Restore even if neither a keyring nor a peer knows the deletions since the backup. The "
+    "node then serves erased users and forgotten memories until you delete them again.",
+)
+@click.option(
     "--keep-tokens",
     is_flag=True,
     help="Keep all tokens valid, including any that were revoked since the backup.",
@@ -315,6 +321,7 @@ def restore(
     keyring: Path | None,
     finish: bool,
     alone: bool,
+    accept: bool,
     keep_tokens: bool,
     as_json: bool,
 ) -> None:
@@ -322,13 +329,14 @@ def restore(
 
     Every file is verified first. The original node must no longer be running. With --keyring, what
     was erased since stays unreadable, and the node repeats all other deletions and revocations
-    before it serves. Without it, the node can only fetch the deletions of shared data from its
-    peers, and all tokens end unless you pass --keep-tokens.
+    before it serves. Without it, the node waits for the deletions that its peers know, and all
+    tokens end unless you pass --keep-tokens. With neither a keyring nor peers, the restore is
+    refused unless you pass --accept.
 
     \b
     Examples:
       mnemesh restore /backups/2026-08-01 --keyring /mnt/keys/mnemesh.keyring
-      mnemesh restore /backups/2026-08-01 --path ~/.mnemesh
+      mnemesh restore /backups/2026-08-01 --path ~/.mnemesh --accept
       mnemesh restore --finish
     """
     import msgspec
@@ -341,7 +349,7 @@ def restore(
         )
     keyring = keyring.absolute() if keyring else None
     if folder is None:
-        done = _run_offline(path, _finish_restore, not alone, keep_tokens, keyring)
+        done = _run_offline(path, _finish_restore, not alone, keep_tokens, keyring, accept)
         _warn_of(done)
         print_pairs(_keyring_pairs(done))
         click.echo(f"next: {with_path('mnemesh up', find_workspace(path))}")
@@ -349,7 +357,7 @@ def restore(
     workspace = find_workspace(path)
     with _progress_line() as say:
         manifest, done = _run(
-            _restore, workspace, folder.absolute(), say, not alone, keep_tokens, keyring
+            _restore, workspace, folder.absolute(), say, not alone, keep_tokens, keyring, accept
         )
     _warn_of(done)
     if not (keep_tokens or done.ended_tokens or done.knows_deletions):
@@ -412,6 +420,7 @@ async def _restore(
     catch_up: bool,
     keep_tokens: bool,
     keyring: Path | None,
+    accept: bool,
 ) -> tuple[Manifest, Restored]:
     from node.admin.restore import restore_backup
     from node.runtime.app import wall
@@ -425,11 +434,12 @@ async def _restore(
         catch_up=catch_up,
         keep_tokens=keep_tokens,
         keyring_path=keyring,
+        accept=accept,
     )
 
 
 async def _finish_restore(
-    workspace: Workspace, catch_up: bool, keep_tokens: bool, keyring: Path | None
+    workspace: Workspace, catch_up: bool, keep_tokens: bool, keyring: Path | None, accept: bool
 ) -> Restored:
     from node.admin.restore import finish_restore
     from node.runtime.app import wall
@@ -450,6 +460,7 @@ async def _finish_restore(
             catch_up=catch_up,
             keep_tokens=keep_tokens,
             keyring_path=keyring,
+            accept=accept,
         )
 
 

@@ -20,7 +20,7 @@ from node.telemetry.problem_list import NodeProblem
 WENT_BACK_REMEDY: Final = (
     "restore a newer backup, or revoke this node with `mnemesh project revoke --keep-memories` and "
     "join from a new workspace; to read its data first, stop it and run "
-    "`mnemesh restore --finish --alone`"
+    "`mnemesh restore --finish --alone --accept`"
 )
 TWIN_EFFECT: Final = "each of them misses memories, and erasures wait until only one is left"
 TWIN_REMEDY: Final = (

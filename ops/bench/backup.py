@@ -50,7 +50,7 @@ def _measure(
             node.write_config({"backup": {"keyring": str(keyring)}})
         commands: dict[str, list[str | Path]] = {
             "backup": ["--path", node.workspace],
-            "restore": ["--path", place, "--alone", *options],
+            "restore": ["--path", place, "--alone", "--accept", *options],
         }
         for verb, arguments in commands.items():
             seconds, mib = _command(node, verb, folder, *arguments)

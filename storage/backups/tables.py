@@ -14,13 +14,13 @@ from __future__ import annotations
 import asyncio
 import errno
 import re
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Final, TypeAlias
 
 import asyncpg
 import msgspec
@@ -38,6 +38,8 @@ from storage.settings import DatabaseSettings
 from storage.table_registry import OWNED, REBUILT, TABLES
 
 SQL = load("backups")
+Check: TypeAlias = Callable[[Tx], Awaitable[None]]
+"""Reads the restored rows before their commit; if it raises, the database stays empty."""
 OUTLINE: Final = "outline"
 MEMORIES: Final = "public.memories"
 _SESSION: Final = """
@@ -140,7 +142,7 @@ async def write_tables(
                 await _write_rows(connection, table, writer, tick)
 
 
-async def load_dump(target: Target, file: Path, *, is_newer: bool) -> LeftOut:
+async def load_dump(target: Target, file: Path, check: Check, *, is_newer: bool) -> LeftOut:
     """`load_tables` for a file of pg_dump. Raises DumpFailed."""
     sections = [await asyncio.to_thread(_section, file, each) for each in ("pre-data", "post-data")]
     encoding = _encoding_of(sections[0])
@@ -166,11 +168,13 @@ async def load_dump(target: Target, file: Path, *, is_newer: bool) -> LeftOut:
                 else:
                     async for _ in _copied_rows(data):  # skips a table that is not mnemesh's
                         pass
-        await _commit(connection, script)
+        await _commit(connection, script, check)
     return LeftOut(script.left_out)
 
 
-async def load_tables(target: Target, reader: SealedReader, *, is_newer: bool) -> LeftOut:
+async def load_tables(
+    target: Target, reader: SealedReader, check: Check, *, is_newer: bool
+) -> LeftOut:
     """Fill an empty database, atomically. In the asyncio thread; raises BackupRefused.
 
     `is_newer` is as in `own_script`.
@@ -202,7 +206,7 @@ async def load_tables(target: Target, reader: SealedReader, *, is_newer: bool) -
         await connection.execute(_REMOVE_TRACES)
         await _remove_orphans(connection, outline, script)
         await _set_sequences(connection, outline.after)
-        await _commit(connection, script)
+        await _commit(connection, script, check)
     return left_out
 
 
@@ -223,8 +227,11 @@ async def _begin(
     return script
 
 
-async def _commit(connection: asyncpg.Connection, script: Script) -> None:
+async def _commit(connection: asyncpg.Connection, script: Script, check: Check) -> None:
     """Create the indexes, constraints and triggers, and end the transaction of a restore."""
+    await connection.execute("SAVEPOINT checked; SET LOCAL search_path = public")
+    await check(Tx(connection))
+    await connection.execute("ROLLBACK TO checked")  # the script depends on its own search path
     if _DELETIONS_TABLE in script.tables:
         await connection.execute(_END_STAMPING)
     await connection.execute(f"{script.after}\n; COMMIT")

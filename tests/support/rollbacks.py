@@ -157,7 +157,9 @@ class Site:
         )
         return folder
 
-    async def restore_backup(self, folder: Path, keyring: Path | None) -> Restored:
+    async def restore_backup(
+        self, folder: Path, keyring: Path | None, *, accept: bool = False
+    ) -> Restored:
         """Destroy the database and the workspace, then `mnemesh restore --alone`."""
         self.servers.primary.sql(
             f"DROP DATABASE {self.database} WITH (FORCE)",
@@ -167,7 +169,14 @@ class Site:
         shutil.rmtree(self.folder / "node")
         workspace = Workspace(self.folder / "node")
         _, done = await restore_backup(
-            workspace, folder, {}, app.wall(), len, catch_up=False, keyring_path=keyring
+            workspace,
+            folder,
+            {},
+            app.wall(),
+            len,
+            catch_up=False,
+            keyring_path=keyring,
+            accept=accept,
         )
         self.sql("UPDATE node_lease SET seconds = 0.1")  # instead of waiting for ten minutes
         return done

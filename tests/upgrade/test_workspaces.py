@@ -354,7 +354,7 @@ def restored(backup: Path, *options: str) -> Iterator[Caller]:
     with programs("unused") as (made,):
         node = WarmNode("restored", made.workspace.with_name("restored"), made.log, 0, {})
         try:
-            ask(node, "restore", str(backup), "--alone", "--json", *options)
+            ask(node, "restore", str(backup), "--alone", "--accept", "--json", *options)
             written = yaml.safe_load((node.workspace / "agent.yaml").read_bytes())
             kept = written.keys() & {"backup", "retention", "a2a"}  # or old rows would be purged
             node.config = {name: written[name] for name in kept}

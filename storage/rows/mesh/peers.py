@@ -78,6 +78,11 @@ async def put_members(tx: Tx, project_id: ProjectId, nodes: Collection[NodeId]) 
     await tx.execute(SQL.insert_members, project_id=project_id, nodes=list(nodes))
 
 
+async def has_other_members(tx: Tx) -> bool:
+    """Whether this node shares a project with another one. Works on the schema of any release."""
+    return bool(await tx.fetchval(SQL.has_other_members))
+
+
 async def set_status(tx: Tx, node_id: NodeId, status: str) -> None:
     """Set the liveness of a node, `alive`, `suspect` or `dead`, in all its projects."""
     await tx.execute(SQL.set_member_status, node_id=node_id, status=status)

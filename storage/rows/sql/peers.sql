@@ -70,6 +70,13 @@ WHERE project_id = :project_id AND node_id = ANY (:nodes::bytea[]) AND status <>
 SELECT node_id FROM members
 WHERE project_id = :project_id AND node_id = ANY (:ids::bytea[]) AND status <> 'decommissioned' ORDER BY node_id;
 
+-- name: has_other_members
+-- Whether the node that owns the database shares a project with another one. `owner` begins with its id.
+SELECT EXISTS (
+    SELECT FROM members m JOIN node_state s ON s.key = 'owner'
+    WHERE m.status <> 'decommissioned' AND NOT starts_with(encode(s.value, 'escape'), encode(m.node_id, 'hex'))
+);
+
 -- name: dead_members
 -- Nodes with the status `dead`.
 SELECT DISTINCT node_id FROM members WHERE status = 'dead';

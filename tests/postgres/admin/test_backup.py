@@ -11,6 +11,7 @@ import sys
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +30,7 @@ from node.config.secret_store import SecretStore
 from node.process.workspace import Workspace
 from storage.identity.clock import to_bytes
 from storage.rows.local import node_state
+from storage.rows.mesh import peers
 from tests.support.memory import World
 from tests.support.services import Edge, edge
 
@@ -219,11 +221,38 @@ def test_a_database_older_than_the_nodes_files_is_accepted_by_finish(workspace: 
     (workspace / "ledger" / "hlc").write_bytes(to_bytes(1 << 60))
     (workspace / "ledger" / "ledger.jsonl").write_text("{}\n")
     secret = load_or_create_secret(Workspace(workspace).auth_secret)
-    done = command("restore", "--finish", "--keep-tokens", "--path", workspace)
+    done = command("restore", "--finish", "--accept", "--keep-tokens", "--path", workspace)
     assert done.exit_code == 0, done.stderr
     assert load_or_create_secret(Workspace(workspace).auth_secret) == secret
     (kept,) = (workspace / "ledger").iterdir()
     assert kept.name.startswith("ledger-until-")
+
+
+@pytest.mark.parametrize("options", [(), ("--alone",)])
+def test_a_restore_that_cannot_learn_the_later_deletions_needs_accept(
+    backup: Path, tmp_path: Path, options: tuple[str, ...]
+) -> None:
+    place = tmp_path / "new"
+    refused = command("restore", backup, "--path", place, *options)
+    assert (refused.exit_code, place.exists()) == (1, False)
+    assert "cannot learn what was deleted" in refused.stderr
+    assert command("restore", backup, "--path", place, "--accept", *options).exit_code == 0
+    assert "pass --accept" in command("restore", "--finish", "--alone", "--path", place).stderr
+
+
+async def test_a_restore_relies_on_peers_only_if_it_has_some_and_waits_for_them(edge: Edge) -> None:
+    world, node_id = edge.world, edge.world.node.node_id
+    finish = partial(finish_restore, edge.services.workspace, world.db, Config(), world.now[0])
+    await node_state.claim_database(world.db, node_id, "here")
+    project = bytes.fromhex((await edge.post("/api/projects", {"name": "team"})).json()["id"])
+    await world.db.transact(peers.put_members, project, [node_id])
+    with pytest.raises(BackupRefused, match="the node has no peers"):
+        await finish(catch_up=True)
+    await world.db.transact(peers.put_members, project, [world.node.new_id()])
+    assert not (await finish(catch_up=True)).knows_deletions
+    with pytest.raises(BackupRefused, match="--alone asks no peer"):
+        await finish(catch_up=False)
+    assert await world.db.read(node_state.get, node_state.RESTORED) is not None
 
 
 async def test_a_restore_alone_ends_the_quarantine_of_an_earlier_start(world: World) -> None:
@@ -245,14 +274,15 @@ async def test_a_restore_without_a_log_of_revocations_ends_all_tokens(edge: Edge
     """Also one without a record, as a token that was issued after the backup."""
     listed = (await edge.post("/api/auth/token", {"role": "admin", "scope": "all"})).json()["token"]
     workspace, world = edge.services.workspace, edge.world
-    done = await finish_restore(workspace, world.db, Config(), world.now[0], catch_up=True)
+    finish = partial(finish_restore, workspace, world.db, Config(), world.now[0], accept=True)
+    done = await finish(catch_up=True)
     assert done.ended_tokens
     secret = load_or_create_secret(workspace.auth_secret)
     for token in (listed, edge.token("admin")):
         with pytest.raises(Unauthenticated, match="invalid signature"):
             verify(token, secret, 0)
     assert await world.value("SELECT bool_and(revoked_at IS NOT NULL) FROM issued_tokens")
-    again = await finish_restore(workspace, world.db, Config(), world.now[0], catch_up=False)
+    again = await finish(catch_up=False)
     assert not again.ended_tokens
 
 

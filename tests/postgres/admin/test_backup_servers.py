@@ -107,7 +107,7 @@ def test_a_backup_restores_whatever_else_the_database_has(
         "SELECT 1 FROM pg_available_extensions WHERE name = 'pg_trgm'", database=name
     )
     server.sql(*OF_THE_OPERATOR, *(WITH_CONTRIB if has_contrib else ()), database=name)
-    options = ["--alone"]
+    options = ["--alone", "--accept"]
     if kind == "encrypted":
         with (tmp_path / "node" / "agent.yaml").open("a") as file:
             file.write(f"backup:\n  keyring: {tmp_path / 'keyring'}\n")
@@ -147,7 +147,9 @@ def test_a_dump_of_the_whole_database_by_an_earlier_release_restores(
     superuser = dsn.replace("mnemesh@", "postgres@")
     run("backup", tmp_path / "backup", "--path", tmp_path / "node", dsn=superuser)
     restored, dsn = new_database(server)
-    said = run("restore", tmp_path / "backup", "--path", tmp_path / "new", "--alone", dsn=dsn)
+    refusal = run("restore", tmp_path / "backup", "--path", tmp_path / "new", dsn=dsn, status=1)
+    assert "pass --accept" in refusal  # and the database is still empty for the next attempt
+    said = run("restore", tmp_path / "backup", "--path", tmp_path / "new", "--accept", dsn=dsn)
     assert server.sql(DIGEST, database=restored) == server.sql(DIGEST, database=name)
     assert all(each in said for each in ("publication changes", "table reminders", "table seen"))
 

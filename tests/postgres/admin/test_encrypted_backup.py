@@ -218,7 +218,7 @@ async def test_a_restore_without_a_keyring_passes_only_on_the_operators_word(sit
     async with site.node() as edge:
         folder = await site.back_up(edge)
     assert read_manifest(folder).format == 1
-    done = await site.restore_backup(folder, None)
+    done = await site.restore_backup(folder, None, accept=True)
     assert (done.knows_deletions, done.ended_tokens) == (False, True)
     async with site.node() as edge:
         db, ledger = edge.services.db, edge.services.workspace.ledger

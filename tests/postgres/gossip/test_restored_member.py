@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -116,3 +117,27 @@ async def test_an_erasure_since_the_backup_has_its_evidence_and_pending_bytes_ag
     for data in (b"junk", msgspec.msgpack.encode(gap)):
         with pytest.raises(InvalidInput):
             await ledger_copies.receive(ctx, keeper.id, b"\0" + data)
+
+
+async def test_without_a_keyring_a_restored_member_waits_for_the_end_of_its_ledger(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lost, keeper = await town.node("lost"), await town.node("keeper")
+    await town.join("team", lost, keeper)
+    await lost.linked(keeper)
+    await lost.stop()
+    await lost.db.transact(node_state.mark_restored, catch_up=True)
+    await lost.db.transact(node_state.put, node_state.UNKNOWN_DELETIONS, b"")
+    await start(lost)
+    await keeper.tasks.start(driver.run, keeper.services.erasure)
+    await until(lambda: not restore._without_deletions(lost.services), "the tombstones")
+    ask_back = ledger_copies.ask_back
+    monkeypatch.setattr(ledger_copies, "ask_back", AsyncMock())
+    monkeypatch.setattr(restore, "LEDGER_S", 0)
+    said: list[str] = []
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(restore.catch_up, lost.services, trio.Event(), said.append)
+        await until(lambda: bool(said), "the wait beyond the deadline")
+        assert lost.services.lifecycle.not_ready == restore.WAITING.format("team")
+        await ask_back(lost.services.erasure, keeper.id)
+    assert await lost.db.read(node_state.get, node_state.RESTORED) is None

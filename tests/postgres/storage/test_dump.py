@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -42,7 +42,7 @@ async def test_a_database_named_by_its_address_is_dumped_and_restored(
     async with open_database(asyncio_thread, database_target, SETTINGS) as db:
         await db.transact(node_state.put, "answer", b"42")
         await db.read(write)
-    load = partial(load_dump, dsn(empty_database), file, is_newer=False)
+    load = partial(load_dump, dsn(empty_database), file, AsyncMock(), is_newer=False)
     await asyncio_thread.call(load)
     async with open_database(asyncio_thread, empty_database, SETTINGS) as db:
         assert await db.read(node_state.get, "answer") == b"42"

@@ -48,6 +48,8 @@ MAX_EXTERNAL_FILLER_BYTES: Final = 192 << 20
 """The most blank WAL that a rewrite writes to replace old segments, on each kind of server."""
 EDGE_SEGMENTS: Final = 2
 """The blank segments that are written before and after those that replace old ones."""
+FILE_CLOCK_S: Final = 0.02
+"""How far the clock that dates files may lag behind that of the server."""
 DENIED: Final = "42501"  # SQLSTATE of a missing privilege
 UNSUPPORTED: Final = "0A000"  # SQLSTATE of a function that a managed server has turned off
 STATISTICS: Final = "planner statistics of empty tables"
@@ -286,6 +288,8 @@ async def _replace_segments(ctx: ErasureContext, server: WalRetention) -> dateti
     log.info("the write-ahead log is renewed")
     await rewrite.renew_log(ctx.db, server.now)  # ends the segment with the newest old bytes
     since = (await ctx.db.read(rewrite.server)).now
+    # The times of files have whole seconds, so segments of this second would count as old.
+    await trio.sleep(1 - since.microsecond / 1e6 + FILE_CLOCK_S)
     for _ in range(most_segments - EDGE_SEGMENTS):
         if not await rewrite.renew_log(ctx.db, since):
             # The current segment may be a reused one, with old bytes after the new.

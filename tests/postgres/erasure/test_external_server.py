@@ -164,21 +164,27 @@ async def test_a_log_that_the_server_keeps_is_listed_and_gets_no_filler(
         made = make_server(folder / "pg")
         await migrate(asyncio_thread, made.dsn)
         made.sql(*statements, "SELECT pg_reload_conf()")
-        before = int(made.sql(position))
+        before = int(made.sql(position)[0])
         async with open_database(asyncio_thread, made.dsn, SETTINGS) as database:
             node = make_node(database, tmp_path, wall)
             node.ctx.has_own_server = False
             assert await not_covered(node, "a1") == listed
-        assert int(made.sql(position)) - before < 16 << 20
+        assert int(made.sql(position)[0]) - before < 16 << 20
 
 
 async def test_an_external_log_that_nothing_keeps_loses_the_erased_bytes(
-    origin: ErasureNode, server: PostgresServer
+    asyncio_thread: AsyncioThread, tmp_path: Path, wall: Wall
 ) -> None:
-    origin.ctx.has_own_server = False
-    server.sql(f"SELECT pg_logical_emit_message(true, 'm', '{MARKER}')")
-    assert physical.SERVER_WAL not in await not_covered(origin, "external")
-    assert files_with(server.folder / "pg_wal", MARKER) == set()
+    with readable_folder() as folder:
+        made = make_server(folder / "pg")
+        await migrate(asyncio_thread, made.dsn)
+        async with open_database(asyncio_thread, made.dsn, SETTINGS) as database:
+            node = make_node(database, tmp_path, wall)
+            node.ctx.has_own_server = False
+            for name in ("a1", "a2", "a3"):
+                made.sql(f"SELECT pg_logical_emit_message(true, 'm', '{MARKER}')")
+                assert await not_covered(node, name) == []
+                assert files_with(made.folder / "pg_wal", MARKER) == set()
 
 
 async def test_a_live_standby_and_an_archive_are_each_named(

@@ -17,7 +17,6 @@ from ops.mesh.mesh_run import wait_until
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.migrate import migrate
 from storage.postgres.pool import Database, open_database
-from storage.rows.maintenance import rewrite
 from tests.support.cluster import PostgresServer, make_server, readable_folder
 from tests.support.erasure_nodes import ErasureNode, add_agent, agent, remember, request
 from tests.support.erasure_steps import MARKER, files_with, pending
@@ -60,7 +59,7 @@ async def db(asyncio_thread: AsyncioThread, server: PostgresServer) -> AsyncIter
 def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """No wait for holders, and no new log segments, which other tests cover."""
     monkeypatch.setattr(physical, "TRANSACTION_WAIT_S", 0)
-    monkeypatch.setattr(rewrite, "renew_log", AsyncMock(return_value=0))
+    monkeypatch.setattr(physical, "_renew_log", AsyncMock())
 
 
 @asynccontextmanager

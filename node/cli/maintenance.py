@@ -125,16 +125,15 @@ async def _database(
     workspace: Workspace, config: Config
 ) -> AsyncIterator[tuple[AsyncioThread, Target, Path | None]]:
     """The configured database, or the embedded one with its data folder."""
+    from node.admin.lost_database import check_data_folder
     from storage.postgres.asyncio_thread import open_asyncio_thread
     from storage.postgres.embedded import open_embedded
-    from storage.rows.local.node_state import reserve_in_file
 
     async with open_asyncio_thread() as asyncio_thread:
         if config.database.dsn is not None:
             yield asyncio_thread, config.database.dsn, None
             return
-        if reserve_in_file(workspace.ledger) and not workspace.pg.exists():
-            raise Failure(f"{workspace.root} has no embedded database. {NAME_DATABASE}")
+        check_data_folder(workspace)
         async with open_embedded(workspace.pg, workspace.logs / "postgresql.log") as server:
             yield asyncio_thread, server.connect_kwargs, workspace.pg
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import logging
 import os
 import stat
 from collections.abc import Iterator, Mapping
@@ -15,10 +16,13 @@ from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.folders import ownership_fault, workspace_folder
 from mnemesh.versions import VERSION_FILE
 from mnemesh.volumes import remove_group_access
+from node.process import mount_points
 from node.version import VERSION
 from storage.durable_files import try_lock, write_file
 from storage.errors import StartRefused
 from storage.paths import is_folder
+
+log = logging.getLogger(__name__)
 
 _LOCK_WAIT_S = 0.1
 """How long a node waits for the lock, which `running_pid` takes for a moment."""
@@ -129,6 +133,11 @@ class Workspace(msgspec.Struct, frozen=True):
         return self.daemon / "lock"
 
     @property
+    def folders_file(self) -> Path:
+        """The record by which an unmounted disk is recognised; see `mount_points.py`."""
+        return self.daemon / "folders"
+
+    @property
     def auth_secret(self) -> Path:
         """32 raw bytes that sign tokens."""
         return self.daemon / "auth-secret"
@@ -169,7 +178,7 @@ class Workspace(msgspec.Struct, frozen=True):
         New folders have mode 0700. For root the workspace and `memory` have 0711, because the
         embedded server runs as another user. Raises StartRefused naming the folder, also when
         another user owns it or can change it, and when `keys`, `ledger`, `.secrets` or `.daemon` is
-        a link or accessible to others.
+        a link or accessible to others, or when the disk of a folder is not mounted.
         """
         try:
             remove_group_access(self.root)
@@ -178,9 +187,11 @@ class Workspace(msgspec.Struct, frozen=True):
         outer_mode = 0o711 if os.geteuid() == 0 else 0o700
         try:
             self.root.parent.mkdir(parents=True, exist_ok=True)
-            for folder in (self.root, self.root / "memory"):
-                _make(folder, outer_mode)
-                self.check_owner(folder)
+            _make(self.root, outer_mode)
+            self.check_owner()
+            mount_points.check(self.root, self.folders_file)
+            _make(self.root / "memory", outer_mode)
+            self.check_owner(self.root / "memory")
             private = (self.keys, self.ledger, self.secrets, self.daemon)
             indexes = (self.hot, self.cold)
             for folder in (*private, *indexes, self.logs, self.scripts, self.agents, self.skills):
@@ -189,7 +200,8 @@ class Workspace(msgspec.Struct, frozen=True):
             raise StartRefused(
                 f"workspace {self.root}: {error.filename} cannot be created ({error.strerror})"
             ) from error
-        self.check_folders()
+        self._check_access()
+        self._note_folders()  # a folder that was deleted has a new inode now
         if self.unfinished.exists():
             if pid := self.running_pid():
                 raise WorkspaceInUse(
@@ -201,6 +213,13 @@ class Workspace(msgspec.Struct, frozen=True):
 
     def check_folders(self) -> None:
         """The checks of `prepare`, which create nothing. Raises StartRefused naming the folder."""
+        self._check_access()
+        try:
+            mount_points.check(self.root, self.folders_file)
+        except OSError as error:
+            raise StartRefused(f"{error.filename}: {error.strerror}") from error
+
+    def _check_access(self) -> None:
         try:
             for folder in (self.root, self.root / "memory"):
                 self.check_owner(folder)
@@ -208,6 +227,14 @@ class Workspace(msgspec.Struct, frozen=True):
                 _check_private(folder)
         except OSError as error:
             raise StartRefused(f"{error.filename}: {error.strerror}") from error
+
+    def _note_folders(self) -> None:
+        kept = (self.keys, self.ledger, self.secrets, self.scripts, self.agents, self.skills)
+        folders = (self.pg.parent, self.hot, self.cold, *kept)
+        try:
+            mount_points.note(self.root, self.folders_file, folders)
+        except OSError as error:  # a full disk must not keep a node from starting or stopping
+            log.warning("%s cannot be written: %s", self.folders_file, error.strerror)
 
     def check_owner(self, folder: Path | None = None) -> None:
         """Raise StartRefused when another user owns or can change the workspace, or `folder`."""
@@ -239,6 +266,7 @@ class Workspace(msgspec.Struct, frozen=True):
             os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
             try:
                 yield
+                self._note_folders()
             finally:
                 self.pid_file.unlink(missing_ok=True)
                 os.ftruncate(descriptor, 0)
@@ -247,6 +275,7 @@ class Workspace(msgspec.Struct, frozen=True):
 
     def write_pid(self) -> None:
         """Write the pid file, which exists while the node listens; `lock` removes it."""
+        self._note_folders()
         write_file(self.version_file, f"{VERSION}\n".encode())
         write_file(self.pid_file, f"{os.getpid()}\n".encode())
 

@@ -16,6 +16,7 @@ from gossip.drivers.links.tls import client_context
 from gossip.drivers.members.roster_exchange import load_records
 from gossip.settings import parse_address
 from node.admin.doctor.local_checks import CheckResult
+from node.admin.lost_database import FIND_DATABASE, lost_database
 from node.config.load import Config
 from node.embed.choose import for_stored
 from node.embed.embedder import Embedder
@@ -60,6 +61,8 @@ async def check_database(
             processor.check_processor()
         except processor.UnsupportedProcessor as error:
             return [CheckResult("database", "fault", error.problem, processor.REMEDY)]
+        if problem := lost_database(workspace):
+            return [CheckResult("database", "fault", problem, FIND_DATABASE)]
         if not (workspace.pg / "PG_VERSION").exists():
             return [CheckResult("database", "ok", "not created yet; the first start creates it")]
     results: list[CheckResult] = []

@@ -208,6 +208,19 @@ def test_a_failed_restore_leaves_nothing(
     assert not (tmp_path / "new").exists()
 
 
+@pytest.mark.parametrize("verb", [("up", "--detach"), ("restore", "--finish"), ("doctor",)])
+def test_an_empty_data_folder_is_not_taken_for_a_restored_backup(
+    tmp_path: Path, verb: tuple[str, ...]
+) -> None:
+    place = Workspace(tmp_path / "ws")
+    assert command("init", "--path", place.root, "--port", "0").exit_code == 0
+    (place.ledger / "hlc").write_bytes(to_bytes(1 << 60))
+    place.pg.mkdir()
+    done = command(*verb, "--path", place.root)
+    assert (done.exit_code != 0, [*place.pg.iterdir()]) == (True, [])
+    assert all(each in " ".join(done.output.split()) for each in ("is empty", "mount it"))
+
+
 def test_a_workspace_of_an_interrupted_restore_is_refused(workspace: Path) -> None:
     (workspace / ".restoring").touch()
     done = command("migrate", "--path", workspace)
@@ -244,7 +257,8 @@ async def test_a_restore_relies_on_peers_only_if_it_has_some_and_waits_for_them(
     world, node_id = edge.world, edge.world.node.node_id
     finish = partial(finish_restore, edge.services.workspace, world.db, Config(), world.now[0])
     await node_state.claim_database(world.db, node_id, "here")
-    project = bytes.fromhex((await edge.post("/api/projects", {"name": "team"})).json()["id"])
+    await edge.post("/api/projects", {"name": "team"})
+    project = await world.value("SELECT project_id FROM projects")
     await world.db.transact(peers.put_members, project, [node_id])
     with pytest.raises(BackupRefused, match="the node has no peers"):
         await finish(catch_up=True)

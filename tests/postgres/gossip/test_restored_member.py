@@ -130,14 +130,21 @@ async def test_without_a_keyring_a_restored_member_waits_for_the_end_of_its_ledg
     await lost.db.transact(node_state.put, node_state.UNKNOWN_DELETIONS, b"")
     await start(lost)
     await keeper.tasks.start(driver.run, keeper.services.erasure)
-    await until(lambda: not restore._without_deletions(lost.services), "the tombstones")
+
+    async def has_tombstones() -> bool:
+        return not restore._without_deletions(lost.services)
+
+    async def has_said() -> bool:
+        return bool(said)
+
+    await until(has_tombstones, "the tombstones")
     ask_back = ledger_copies.ask_back
     monkeypatch.setattr(ledger_copies, "ask_back", AsyncMock())
     monkeypatch.setattr(restore, "LEDGER_S", 0)
     said: list[str] = []
     async with trio.open_nursery() as nursery:
         nursery.start_soon(restore.catch_up, lost.services, trio.Event(), said.append)
-        await until(lambda: bool(said), "the wait beyond the deadline")
+        await until(has_said, "the wait beyond the deadline")
         assert lost.services.lifecycle.not_ready == restore.WAITING.format("team")
         await ask_back(lost.services.erasure, keeper.id)
     assert await lost.db.read(node_state.get, node_state.RESTORED) is None

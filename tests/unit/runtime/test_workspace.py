@@ -266,3 +266,33 @@ def test_a_running_node_is_found_on_a_disk_that_became_read_only(
         monkeypatch.setattr(os, "open", refuse_writes)
         assert workspace.running_pid() == os.getpid()
     assert workspace.running_pid() is None
+
+
+@pytest.mark.parametrize("name", ["memory", "memory/cold", "memory/hot", "keys", "ledger"])
+def test_the_mount_point_of_an_absent_disk_is_refused(tmp_path: Path, name: str) -> None:
+    workspace = Workspace(tmp_path / "ws")
+    folder, away = workspace.root / name, tmp_path / "away"
+    workspace.prepare()
+    with workspace.lock():
+        (folder / "file").touch()
+    folder.rename(away)
+    folder.mkdir(mode=0o700)
+    for _ in range(2):
+        with pytest.raises(StartRefused, match=f"{name} is empty.*not mounted"):
+            workspace.prepare()
+    away.rename(folder)
+    workspace.prepare()
+    assert (folder / "file").exists()
+
+
+def test_an_index_folder_may_be_emptied_or_deleted(tmp_path: Path) -> None:
+    workspace = Workspace(tmp_path / "ws")
+    workspace.prepare()
+    with workspace.lock():
+        (workspace.hot / "file").touch()
+        (workspace.cold / "file").touch()
+    (workspace.hot / "file").unlink()
+    workspace.cold.rename(tmp_path / "deleted")
+    for _ in range(2):
+        workspace.prepare()
+    assert workspace.cold.is_dir()

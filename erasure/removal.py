@@ -41,6 +41,7 @@ from storage.local_node import LocalNode
 from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import (
+    erased_imports,
     erasure_items,
     erasures,
     removal_marks,
@@ -153,7 +154,12 @@ async def write_tombstones(ctx: ErasureContext, run: ErasureRun) -> None:
 async def insert_tombstones(
     tx: Tx, node: LocalNode, run: ErasureRun, ids: Sequence[MemoryId]
 ) -> None:
-    """Insert tombstones for those of `ids` that have a row, dated as the fence."""
+    """Insert tombstones for those of `ids` that have a row, dated as the fence.
+
+    From then on they are also kept out of imports.
+    """
+    is_selection = run.row.kind == ScopeKind.SELECTION
+    await erased_imports.mark_memories(tx, node.removal(run.id), ids, is_selection=is_selection)
     fence = await tombstones.fence_at(tx, run.row.kind, run.row.handle, run.row.epoch)
     await tombstones.insert_erased(
         tx,
@@ -351,7 +357,9 @@ async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTie
 async def _leave_marks(
     tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTier, rids: Sequence[str]
 ) -> None:
-    """Keep an open chat or a late write from storing these rows again."""
+    """Keep an open chat, a late write or an import from storing these rows again."""
+    if tier.name == "pg.memory_history":
+        await erased_imports.keep_forgotten(tx, node.removal(run.id), [*map(int, rids)])
     if tier.name not in ("pg.sessions", "pg.memories"):
         return
     ids = [bytes.fromhex(rid) for rid in rids]

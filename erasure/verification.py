@@ -40,6 +40,7 @@ from storage.hot.graph import HotGraph
 from storage.model import OWNERS, MemoryId, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import (
+    erased_imports,
     erasure_items,
     erasures,
     removal_marks,
@@ -451,6 +452,11 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
         what = "keyed hashes of session keys, request keys and owners"
         until = expiry.date().isoformat()
         kept.append(Retained(what, count, "refuse repeated requests", _INTEREST, until))
+    of_ids, of_texts = await erased_imports.of_erasure(tx, run.id)
+    for what, count in (("memory ids", of_ids), ("imported texts", of_texts)):
+        if count:
+            why = "refuse another import"
+            kept.append(Retained(f"keyed hashes of {what}", count, why, _INTEREST, _FOREVER))
     kept += await _retained_by_holds(tx, run)
     scope = run.scope
     if scope is None:

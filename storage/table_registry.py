@@ -288,6 +288,7 @@ TABLES: Final = (
         exempt="signed ids, digests and documents in transit; deleted after delivery",
     ),
     # These have no column for a scope or a memory.
+    TableRules("erased_imports", "unowned"),
     TableRules("erasure_batches", "unowned"),
     TableRules("erasure_documents", "unowned"),
     TableRules("erasure_items", "unowned"),

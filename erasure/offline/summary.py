@@ -34,6 +34,11 @@ KEPT: Final = {
     "keyed hash of the name": "A code made from the name. It finds this erasure by that name",
     "encrypted name": "The name, encrypted. It names this erasure in the operator's list",
     "keyed hashes of texts": "Codes made from the texts. They keep the same texts out",
+    "keyed hashes of memory ids": "Codes made from the ids. They keep old exports from returning",
+    "keyed hashes of imported texts": (
+        "Codes made from the texts that came from files. They keep another import of those files "
+        "from storing the texts again"
+    ),
     "keyed hashes of session keys, request keys and owners": (
         "Codes made from the ids of conversations, requests and their owners, not from texts. "
         "They keep an open chat or a delayed request from storing the data again"

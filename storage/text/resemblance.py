@@ -1,7 +1,7 @@
 """Recognises an imported text after it was edited, split, joined or moved to another file.
 
-A stored text is compared by its words and pairs of words. A forgotten one is gone, so only its
-`marks` can be compared: keyed hashes of units that are too long to be guessed word by word.
+A stored text is compared by its words and pairs of words. A forgotten or erased one is gone, so
+only its `marks` can be compared: keyed hashes of units too long to be guessed word by word.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from typing import Final, TypeAlias
 
 from storage.model import compose
@@ -153,12 +153,25 @@ def marks_of(key: bytes, text: Passage) -> list[bytes]:
     ]
 
 
+def _marks_of_parts(key: bytes, text: Passage) -> set[bytes]:
+    """The marks that short runs of a text's sentences would have as texts of their own."""
+    found = set()
+    sentences = [*text.sentences(1)]
+    for start in range(len(sentences)):
+        for words in accumulate(sentences[start : start + MAX_MARKS]):
+            if len(words) >= MAX_MARKS:
+                break
+            if len(words) >= SHORT_PART:
+                found.add(_mark(key, _WHOLE, text.speech, words))
+    return found
+
+
 def _mark(key: bytes, kind: bytes, *parts: object) -> bytes:
     return kind + hmac.digest(key, ascii(parts).encode(), "sha256")[:11]
 
 
 class Marks:
-    """As `Batch`, for forgotten texts."""
+    """As `Batch`, for forgotten and erased texts."""
 
     def __init__(
         self, key: bytes, texts: Mapping[int, Passage], changed: Mapping[int, Passage | None]
@@ -169,9 +182,15 @@ class Marks:
         for at, old in changed.items():
             own = {*marks_of(key, texts[at])}
             self._sentences[at] = sum(mark[:1] == _SENTENCE for mark in own)
-            for mark in own.difference(marks_of(key, old) if old else ()):
+            known = {*marks_of(key, old), *_marks_of_parts(key, old)} if old else set()
+            for mark in (own | _marks_of_parts(key, texts[at])) - known:
                 if old is None or mark[:1] != _NEAR:
                     self._holders[mark].append(at)
+
+    @property
+    def wanted(self) -> Collection[bytes]:
+        """`like` finds nothing for a text that has none of these marks."""
+        return self._holders.keys()
 
     def like(self, marks: Sequence[bytes]) -> set[int]:
         """The texts that continue a forgotten one."""

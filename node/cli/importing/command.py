@@ -114,7 +114,7 @@ def _checked_encoding(
     "--sync", is_flag=True, help="Also delete the memories of removed files and sections."
 )
 @click.option("--yes", is_flag=True, help="With --sync, delete without asking.")
-@click.option("--restore", is_flag=True, help="Also store texts whose memories were forgotten.")
+@click.option("--restore", is_flag=True, help="Also store texts that were forgotten or erased.")
 @click.option("--dry-run", is_flag=True, help="Show what would happen, but change nothing.")
 @click.option(
     "--restart", is_flag=True, help="Start from the beginning after an interrupted import."

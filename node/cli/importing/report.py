@@ -21,7 +21,7 @@ MAX_IMPORTANT_NOTES: Final = 3 * SHOWN
 """More of these are listed than of the routine notes, since the user may have to act on them."""
 _HIDDEN: Final = "not shared: it resembles a memory that was made private or archived"
 _SCRUBBED: Final = "removed: credentials or private text"
-_WITHHELD: Final = "left out: it resembles a restricted or forgotten memory; see --restore"
+_WITHHELD: Final = "left out: it resembles a restricted, forgotten or erased memory; see --restore"
 
 
 class _Note(NamedTuple):

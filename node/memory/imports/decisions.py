@@ -2,8 +2,8 @@
 
 The text of a hidden memory gets a new source id when its file is edited, moved or renamed. So each
 new or changed text from a file is compared with the owner's hidden memories. It inherits `private`
-or `archived`, and is withheld if it was restricted or forgotten. A wrong match hides too much,
-which the import reports; a missed one would share a secret.
+or `archived`, and is withheld if it was restricted, forgotten or erased. A wrong match hides too
+much, which the import reports; a missed one would share a secret.
 """
 
 from __future__ import annotations
@@ -21,21 +21,23 @@ from msgspec import structs
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
 from node.memory.imports.earlier_imports import Earlier, find_earlier, is_unchanged, to_rename
-from node.memory.imports.resemblance import Batch, Marks, Passage, marks_of
+from node.memory.writing import late_writes
 from node.memory.writing.drafts import Draft, digest_parts
 from node.memory.writing.writer import Outcome, RememberResult
 from storage.errors import Tombstoned
 from storage.model import AgentId, Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
+from storage.rows.deletion import erased_imports
 from storage.rows.memory import imported, new_memories
 from storage.rows.memory.imported import Hidden, Imported
+from storage.text.resemblance import Batch, Marks, Passage, marks_of
 
 _STRICTNESS: Final = (Visibility.GLOBAL, Visibility.PRIVATE, Visibility.ARCHIVED, None)
 """None stands for a text that is not stored at all."""
 
 
 class Withheld(Tombstoned):
-    """An import left out a text, since its memory was forgotten or is restricted."""
+    """An import left out a text, since its memory was forgotten, erased or restricted."""
 
     code = "withheld"
 
@@ -46,8 +48,9 @@ class ImportPlan:
 
     drafts: dict[int, Draft]  # to store
     earlier: Mapping[int, Earlier]  # to rename or hide before that
-    withheld: frozenset[int]  # not to store, since their memories were forgotten or are restricted
+    withheld: frozenset[int]  # not to store, since their memories were removed or are restricted
     inherited: Mapping[int, Visibility]  # to store as private or archived
+    erased: frozenset[int]  # lines of an export, whose memories were erased
 
     async def outcomes(
         self, store: Callable[[list[Draft]], Awaitable[list[Outcome]]]
@@ -56,7 +59,9 @@ class ImportPlan:
         stored = await store([*self.drafts.values()]) if self.drafts else []
         found = dict(zip(self.drafts, stored, strict=True))
         for at in self.withheld:
-            found[at] = Withheld("its memory was forgotten or is restricted")
+            found[at] = Withheld("its memory was forgotten, erased or restricted")
+        for at in self.erased:
+            found[at] = Tombstoned("the memory was erased")
         for at in self.inherited:
             if isinstance(done := found[at], RememberResult):
                 found[at] = structs.replace(done, merged=(*done.merged, "visibility"))
@@ -79,18 +84,35 @@ async def plan_import(
             decided |= await _Comparison(context, owner, own, rows, changed).decisions()
     withheld = frozenset(at for at, visibility in decided.items() if visibility is None)
     inherited = {at: visibility for at, visibility in decided.items() if visibility is not None}
-    planned = {at: draft for at, draft in enumerate(drafts) if at not in withheld}
+    erased = await _erased_lines(context, drafts)
+    left_out = withheld | erased
+    planned = {at: draft for at, draft in enumerate(drafts) if at not in left_out}
     for at in inherited.keys() - rows.keys():
         given = drafts[at]
         planned[at] = replace(given, visibility=inherited[at], source_visibility=given.visibility)
-    return ImportPlan(planned, to_rename(context, drafts, rows, inherited), withheld, inherited)
+    renamed = to_rename(context, drafts, rows, inherited)
+    return ImportPlan(planned, renamed, withheld, inherited, erased)
+
+
+async def _erased_lines(context: WriteContext, drafts: Sequence[Draft]) -> frozenset[int]:
+    """The lines of an export whose memory was erased here, or the copy that they would make."""
+    ids = {
+        at: {line.id, line.copy_id(draft.agent_id, draft.project_id, draft.user_id)}
+        for at, draft in enumerate(drafts)
+        if (line := draft.exported) is not None
+    }
+    if not ids:
+        return frozenset()
+    every = set().union(*ids.values())
+    erased = await context.db.read(erased_imports.among, context.node.mark_keys, every)
+    return frozenset(at for at, own in ids.items() if own & erased)
 
 
 @dataclass(frozen=True, slots=True)
 class _Comparison:
-    """Compares an owner's drafts with its hidden and forgotten memories, a page at a time."""
+    """Compares an owner's drafts with its hidden, forgotten and erased memories."""
 
-    context: IndexContext
+    context: WriteContext
     owner: tuple[AgentId, str | None]
     drafts: Mapping[int, Draft]
     rows: Mapping[int, Imported]
@@ -99,7 +121,9 @@ class _Comparison:
     async def decisions(self) -> dict[int, Visibility | None]:
         """The decisions that are stricter than what a draft would otherwise get."""
         found: dict[int, Visibility | None] = {}
-        for at, decision in (*await self._hidden(), *await self._forgotten()):
+        removed = await self._forgotten() | await self._erased()
+        left_out = [(at, None) for at in removed if not self.drafts[at].restores]
+        for at, decision in (*await self._hidden(), *left_out):
             draft = self.drafts[at]
             row = self.rows.get(at)
             is_kept = row is not None and row.key.visibility is draft.visibility
@@ -128,17 +152,29 @@ class _Comparison:
                     if at not in self.rows or self.rows[at].id != row.id:
                         yield at, row.visibility
 
-    async def _forgotten(self) -> list[tuple[int, None]]:
+    async def _forgotten(self) -> set[int]:
         found = set[int]()
         key = _key(self.context, self.owner[0])
         marks: Marks | None = None
         after = 0
         while page := await self.context.db.read(imported.marks, *self.owner, after):
             if marks is None:
-                marks = await trio.to_thread.run_sync(lambda: Marks(key, *self._passages()))
+                marks = await trio.to_thread.run_sync(self._marks, key)
             found.update(*await trio.to_thread.run_sync(list, map(marks.like, page.values())))
             after = max(page)
-        return [(at, None) for at in found if not self.drafts[at].restores]
+        return found
+
+    async def _erased(self) -> set[int]:
+        found = set[int]()
+        owner = late_writes.marks_of(self.context, *self.owner)
+        for key in await self.context.db.read(erased_imports.keys_of, owner):
+            marks = await trio.to_thread.run_sync(self._marks, key)
+            texts = await self.context.db.read(erased_imports.texts, owner, marks.wanted)
+            found.update(*await trio.to_thread.run_sync(list, map(marks.like, texts)))
+        return found
+
+    def _marks(self, key: bytes) -> Marks:
+        return Marks(key, *self._passages())
 
     def _passages(self) -> tuple[dict[int, Passage], dict[int, Passage | None]]:
         """The texts of the drafts, and those that the memories of the changed ones have now."""

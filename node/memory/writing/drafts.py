@@ -119,7 +119,7 @@ class Draft:
     file_tags: tuple[str, ...] = ()
     """Those of `tags` that its file gives; the others are from the command line."""
     restores: bool = False
-    """Whether an import stores it although its text was forgotten."""
+    """Whether an import stores it although its text was forgotten or erased."""
     source_visibility: Visibility | None = None
     """What its file gives, if `visibility` is inherited from a hidden memory; see `decisions`."""
     user_id: UserId | None = None

@@ -14,12 +14,13 @@ from typing import Annotated, Final
 import msgspec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from storage.model import AgentId
+from storage.model import AgentId, MemoryId
 from storage.postgres.pool import Database
 from storage.rows.local import node_state
 
 MARK_LABEL: Final = b"mnemesh/removal-marks/v1"
 IMPORT_LABEL: Final = b"mnemesh/import/forgotten/v1"
+ID_LABEL: Final = b"mnemesh/erased-ids/v1"
 INHERITED_LABEL: Final = b"mnemesh/inherited-marks/v1"
 INHERITED: Final = "inherited_marks:"
 """The prefix of the keys in `node_state`."""
@@ -53,6 +54,10 @@ class MarkKeys:
         """All keys of an agent."""
         of_imports = hmac.digest(self._secret, IMPORT_LABEL + agent_id, "sha256")
         return self._inherited(name) or AgentKeys(name, self._of_writes, of_imports)
+
+    def of_id(self, memory_id: MemoryId) -> bytes:
+        """The mark that stands for a memory's id on this node, whichever agent it belongs to."""
+        return hmac.digest(self._secret, ID_LABEL + memory_id, "sha256")[:16]
 
     async def load(self, db: Database) -> None:
         """Read the inherited keys."""

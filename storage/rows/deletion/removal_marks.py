@@ -1,8 +1,8 @@
 """Marks: the keyed hashes that a removal leaves, so that a repeated request does not undo it.
 
 A chat sends its whole history again, and a proxy may deliver a write late. A forget leaves marks of
-the text, which recognise exactly that text. An erasure and a deleted session must leave nothing
-that is derived from a text, so they mark only the session's key, idempotency keys and the owner.
+the text, which recognise exactly that text. An erasure and a deleted session mark only the
+session's key, idempotency keys and the owner. For imported texts, see `erased_imports.py`.
 
 The key of the hashes is not in the database; see `mark_keys.py`.
 """
@@ -62,6 +62,10 @@ class OwnerMarks(msgspec.Struct, frozen=True):
     def owner(self) -> bytes:
         """Stands for any write of this owner."""
         return self._hash("owner")
+
+    def imports(self) -> bytes:
+        """Stands for the erased texts that this owner had imported; see `erased_imports.py`."""
+        return self._hash("imports")
 
     def session(self, key: str) -> bytes:
         """Stands for any turn of a session."""

@@ -88,8 +88,8 @@ OTHER_TABLES = {
     "computed again": """changed_topics clusters deleted_memories embeddings entity_communities
         entity_comparisons followers generations memory_hints memory_jobs node_lease providers
         reembeddings schema_migrations""",
-    "written again by the repeated erasure": """erasure_batches erasure_items erasure_leaves
-        erasure_recipients erasure_requests erasures""",
+    "written again by the repeated erasure": """erased_imports erasure_batches erasure_items
+        erasure_leaves erasure_recipients erasure_requests erasures""",
     "has a copy in the workspace or in the process": "ledger ledger_head node_files",
     "comes from peers": """agent_cards gossip_floors holders horizons ledger_copies ledger_forks
         members outbox peers profiles seen sync_marks witnessed_heads""",

@@ -1,0 +1,128 @@
+"""No import brings back what was erased, and the erased owner can still store new words."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from storage.rows.deletion.packed_envelopes import unpack
+from tests.support.commands import done, run
+from tests.support.erasure_nodes import predicate
+from tests.support.folders import write
+from tests.support.memory_calls import stored
+from tests.support.services import Edge, edge, served
+
+__all__ = ["edge", "served"]
+
+pytestmark = pytest.mark.slow
+
+SICK = "Marta is on sick leave."
+GATE = "The code of the gate is 4711."
+WHOSE = ("--agent", "clerk", "--user", "marta")
+CHAT = [
+    {
+        "uuid": "c1",
+        "name": "Leave",
+        "chat_messages": [
+            {"sender": "human", "text": "I am sick today.", "created_at": "2024-05-01T08:00:00Z"}
+        ],
+    }
+]
+
+
+@pytest.fixture
+async def clerk(served: Edge) -> Edge:
+    await done(served, "project", "create", "office", "--no-share")
+    await done(served, "agent", "add", "clerk", "--project", "office")
+    return served
+
+
+async def having(served: Edge, part: str) -> list[dict[str, Any]]:
+    return [row for row in await stored(served) if part in row["content"]]
+
+
+async def erase(served: Edge, kind: str, folder: Path) -> None:
+    """Erase the texts about the sick leave, and let the owner store again."""
+    if kind == "selection":
+        ids = [json.dumps({"id": row["id"].hex()}) for row in await having(served, "sick")]
+        write(folder, {"found.jsonl": "\n".join(ids)})
+    target = {
+        "selection": [str(folder / "found.jsonl")],
+        "user": ["marta", "--agent", "clerk"],
+        "agent": ["clerk"],
+        "project": ["office"],
+    }
+    await run(served, "erase", kind, *target[kind], "--yes")
+    assert await having(served, "sick") == []
+    if kind == "agent":
+        await done(served, "agent", "add", "clerk", "--project", "office")
+    if kind == "project":
+        assert (await run(served, "erasure", "reopen", "project", "office")).exit_code == 0
+
+
+@pytest.mark.parametrize("kind", ["selection", "user", "agent", "project"])
+async def test_an_erased_text_is_left_out_until_it_is_restored(
+    clerk: Edge, tmp_path: Path, kind: str
+) -> None:
+    folder = tmp_path / "notes"
+    files = {"a.md": f"# Away\n{SICK}", "b.md": GATE, "conversations.json": json.dumps(CHAT)}
+    notes = write(folder, files)
+    assert (await done(clerk, "import", notes, *WHOSE))["stored"] == 3
+    (gate,) = await having(clerk, "4711")
+    await done(clerk, "forget", gate["id"].hex(), *WHOSE)
+    await erase(clerk, kind, tmp_path)
+
+    for changes in ({}, {"a.md": f"# Away\n{SICK} Call her."}, {"a.md": "", "old/c.md": SICK}):
+        told = await done(clerk, "import", write(folder, changes), *WHOSE)
+        assert told["stored"] == 0
+        assert "left out" in {each["note"][:8] for each in told["notes"]}
+    write(folder, {"new.md": "Marta is back at work."})
+    assert (await done(clerk, "import", notes, *WHOSE))["stored"] == 1
+    assert (await done(clerk, "import", notes, *WHOSE, "--restore"))["stored"] == 3
+
+    envelope = await clerk.world.value(
+        "SELECT envelope FROM erasure_documents WHERE doc = 'certificate'"
+    )
+    kept = {each["what"]: each["n"] for each in predicate(unpack(envelope))["retained"]}
+    assert kept["keyed hashes of imported texts"] == (2 if kind == "selection" else 3)
+    marks = await clerk.world.value("SELECT string_agg(e::text, '') FROM erased_imports e")
+    for secret in (b"marta", b"clerk", gate["id"]):
+        assert secret.hex() not in marks
+
+
+async def test_a_user_who_returns_may_put_other_words_under_the_same_heading(
+    clerk: Edge, tmp_path: Path
+) -> None:
+    folder = tmp_path / "notes"
+    await done(clerk, "import", write(folder, {"a.md": f"# News\n{SICK}"}), *WHOSE)
+    await erase(clerk, "user", tmp_path)
+    notes = write(folder, {"a.md": "# News\nShe has moved to Porto."})
+    assert (await done(clerk, "import", notes, *WHOSE))["stored"] == 1
+
+
+async def test_the_text_in_the_file_stays_out_although_its_memory_was_edited(
+    clerk: Edge, tmp_path: Path
+) -> None:
+    notes = write(tmp_path / "notes", {"a.md": f"# News\n{SICK}"})
+    await done(clerk, "import", notes, *WHOSE)
+    (row,) = await having(clerk, "sick")
+    await done(clerk, "modify", row["id"].hex(), "She is away.", *WHOSE)
+    await erase(clerk, "user", tmp_path)
+    assert (await done(clerk, "import", notes, *WHOSE))["stored"] == 0
+
+
+@pytest.mark.parametrize("kind", ["selection", "user", "agent", "project"])
+async def test_an_earlier_export_is_refused_after_the_tombstones_have_expired(
+    clerk: Edge, tmp_path: Path, kind: str
+) -> None:
+    await done(clerk, "remember", SICK, *WHOSE)
+    export = tmp_path / "export.jsonl"
+    export.write_text((await run(clerk, "export", *WHOSE)).stdout)
+    assert SICK in export.read_text()
+    await erase(clerk, kind, tmp_path)
+    await clerk.world.rows("DELETE FROM tombstones")
+    said = await run(clerk, "import", str(export), "--as", "clerk", "--json")
+    assert (json.loads(said.stdout)["refused"], await having(clerk, "sick")) == (1, [])

@@ -1534,6 +1534,16 @@ ALTER TABLE public.entity_dependency_history ALTER COLUMN id ADD GENERATED ALWAY
     CACHE 1
 );
 
+CREATE TABLE public.erased_imports (
+    id_mark bytea NOT NULL,
+    erasure_id text NOT NULL,
+    agent_mark bytea,
+    owner_mark bytea,
+    wrapped_key bytea,
+    marks bytea[]
+);
+ALTER TABLE ONLY public.erased_imports ALTER COLUMN marks SET STATISTICS 0;
+
 CREATE TABLE public.erasure_batches (
     erasure_id text NOT NULL,
     tier text NOT NULL,
@@ -2452,6 +2462,9 @@ ALTER TABLE ONLY public.entity_dependency_history
 ALTER TABLE ONLY public.epistemic_assertions
     ADD CONSTRAINT epistemic_assertions_pkey PRIMARY KEY (id);
 
+ALTER TABLE ONLY public.erased_imports
+    ADD CONSTRAINT erased_imports_pkey PRIMARY KEY (id_mark, erasure_id);
+
 ALTER TABLE ONLY public.erasure_batches
     ADD CONSTRAINT erasure_batches_pkey PRIMARY KEY (erasure_id, tier, n);
 
@@ -2751,6 +2764,12 @@ CREATE INDEX epistemic_assertions_claim ON public.epistemic_assertions USING btr
 CREATE INDEX epistemic_assertions_entity ON public.epistemic_assertions USING btree (entity_id);
 
 CREATE INDEX epistemic_assertions_graph ON public.epistemic_assertions USING btree (graph_id);
+
+CREATE INDEX erased_imports_erasure ON public.erased_imports USING btree (erasure_id);
+
+CREATE INDEX erased_imports_marks ON public.erased_imports USING gin (marks) WITH (fastupdate=off);
+
+CREATE INDEX erased_imports_owner ON public.erased_imports USING btree (owner_mark, wrapped_key) WHERE (owner_mark IS NOT NULL);
 
 CREATE INDEX erasure_holds_number ON public.erasure_holds USING btree (hold_id);
 

@@ -160,7 +160,8 @@ erasure:                            # An erasure deletes data on every node and 
                                     # certificates say so. With null, they promise nothing about backups. With `auto`,
                                     # they state that the node has made none, until `mnemesh backup` first runs.
   physical: auto                    # [hot] The node rewrites its database files after an erasure on command (`manual`),
-                                    # at a quiet moment (`auto`), or in a daily window in UTC such as 02:00-04:00.
+                                    # at a quiet moment before the erasure is due (`auto`), or in a daily window in UTC
+                                    # such as 02:00-04:00.
   max_offline: 30d                  # [hot] When an erasure closes without the answer of a peer, its evidence gives that
                                     # peer this much more time (at least 1d). The node never revokes the peer by itself.
   due: 30d                          # [hot] An erasure is due within this time (1d to 90d), or with the answer to its

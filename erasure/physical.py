@@ -21,7 +21,7 @@ from erasure import addenda, tier_registry, tree_heads
 from erasure.addenda import LateChange
 from erasure.certificates import read
 from erasure.erasure_context import ErasureContext, State, StillRunning, reached
-from erasure.offline.schema import AddendumKind
+from erasure.offline.schema import SERVER_WAL, AddendumKind
 from erasure.parts import Evidence
 from storage.errors import Conflict, NotFound
 from storage.postgres.database_errors import DatabaseError
@@ -54,7 +54,6 @@ DENIED: Final = "42501"  # SQLSTATE of a missing privilege
 UNSUPPORTED: Final = "0A000"  # SQLSTATE of a function that a managed server has turned off
 STATISTICS: Final = "planner statistics of empty tables"
 ALL_STATISTICS: Final = "planner statistics"
-SERVER_WAL: Final = "write-ahead log of the database server"
 COPIES: Final = "copies of the write-ahead log"
 REWRITTEN: Final = "files of the database were rewritten"
 BACKUPS_CHANGED: Final = "the state of backups has changed"

@@ -87,6 +87,8 @@ NOT_OF_USER = (
 """What the erasure of a user does not cover."""
 OTHER_BACKUPS = "backups that other programs made, such as snapshots of the disk"
 """Listed in `not_covered` by a node that has made no backups, or only encrypted ones."""
+SERVER_WAL = "write-ahead log of the database server"
+"""Listed in `not_covered` by a rewrite that has left the old bytes in that log."""
 REVOKED_EARLIER = "which was not asked: it was revoked before the request"
 """Follows a node in `not_covered` of a user's erasure."""
 BASES = frozenset(

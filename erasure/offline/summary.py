@@ -17,6 +17,7 @@ from erasure.offline.schema import (
     FENCE,
     OTHER_BACKUPS,
     REVOKED_EARLIER,
+    SERVER_WAL,
     AddendumKind,
     Doc,
     RecipientStatus,
@@ -97,6 +98,7 @@ def summarise(documents: Crosscheck) -> Summary:
         if not has_lost_nodes:  # those may have the data, under this very id
             summary.headline += f" {EXACT_IDS}"
     _lost_nodes(documents, summary)
+    _kept_log(documents, summary)
     left_of_data = len(summary.left)
     _evidence(documents, summary)
     if not is_unfinished and len(summary.left) > left_of_data:
@@ -205,6 +207,19 @@ def _holds(documents: Crosscheck, summary: Summary) -> None:
         summary.next.append(
             "When the ground for a hold ends, release it (`mnemesh hold list` shows the holds). "
             "Its records are then deleted."
+        )
+
+
+def _kept_log(documents: Crosscheck, summary: Summary) -> None:
+    """No later document will cover such a log, so it does not leave the erasure unfinished."""
+    if any(
+        SERVER_WAL in one.predicate.get("not_covered", ())
+        for chain in documents.addenda.values()
+        for one in chain
+    ):
+        summary.left.append(
+            "A database server's log of recent changes (the write-ahead log) was not cleared. "
+            "Traces remain in it until the server overwrites or discards that part."
         )
 
 

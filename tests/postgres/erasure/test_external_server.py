@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from erasure import issue, physical, requests
-from erasure.offline.schema import NOT_COVERED
+from erasure.offline.schema import NOT_COVERED, SERVER_WAL
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import ROOT
 from storage.errors import StartRefused
@@ -22,6 +22,7 @@ from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.migrate import MIGRATIONS, migrate, read_migrations
 from storage.postgres.pool import Database, Tx, open_database
 from storage.rows.maintenance import rewrite
+from tests.support import evidence
 from tests.support.cluster import PostgresServer, make_server, readable_folder, run
 from tests.support.erasure_nodes import (
     ErasureNode,
@@ -136,19 +137,19 @@ async def not_covered(node: ErasureNode, name: str) -> list[str]:
 @pytest.mark.parametrize(
     ("statements", "listed"),
     [
-        (["ALTER SYSTEM SET wal_keep_size = '2GB'"], [physical.SERVER_WAL]),
+        (["ALTER SYSTEM SET wal_keep_size = '2GB'"], [SERVER_WAL]),
         (
             ["SELECT pg_create_physical_replication_slot('away', true)"],
-            [physical.COPIES, physical.SERVER_WAL],
+            [physical.COPIES, SERVER_WAL],
         ),
         (
             [
                 "ALTER SYSTEM SET min_wal_size = '1GB'",
                 *["SELECT pg_logical_emit_message(false, 'm', ''), pg_switch_wal()"] * 12,
             ],
-            [physical.SERVER_WAL],
+            [SERVER_WAL],
         ),
-        (["REVOKE pg_checkpoint FROM mnemesh"], [physical.SERVER_WAL]),
+        (["REVOKE pg_checkpoint FROM mnemesh"], [SERVER_WAL]),
     ],
     ids=["wal_keep_size", "slot", "min_wal_size", "no checkpoints"],
 )
@@ -169,6 +170,9 @@ async def test_a_log_that_the_server_keeps_is_listed_and_gets_no_filler(
             node = make_node(database, tmp_path, wall)
             node.ctx.has_own_server = False
             assert await not_covered(node, "a1") == listed
+            (erasure_id,) = made.sql("SELECT erasure_id FROM erasures")
+            report = evidence.verify(tmp_path / "out", await evidence.collect(node, erasure_id))
+        assert any("write-ahead log" in each for each in report.summary.left)
         assert int(made.sql(position)[0]) - before < 16 << 20
 
 
@@ -203,7 +207,7 @@ async def test_a_live_standby_and_an_archive_are_each_named(
         standby = primary.copy("standby")
         streams = "SELECT 1 FROM pg_stat_replication WHERE state = 'streaming'"
         wait_until(lambda: primary.sql(streams), LIMIT, "the standby")
-        assert await erase("replicated") == [physical.COPIES, physical.SERVER_WAL]
+        assert await erase("replicated") == [physical.COPIES, SERVER_WAL]
 
         primary.sql(
             "ALTER SYSTEM RESET synchronous_standby_names",
@@ -213,4 +217,4 @@ async def test_a_live_standby_and_an_archive_are_each_named(
         for one in (standby, primary):
             run(one.folder, "pg_ctl", "stop", "-w")
         primary.start()
-        assert await erase("archived") == [physical.COPIES, physical.SERVER_WAL]
+        assert await erase("archived") == [physical.COPIES, SERVER_WAL]

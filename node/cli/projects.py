@@ -271,9 +271,9 @@ def project_wiped(node: Node, name: str, node_id: str, undo: bool) -> None:
 
 
 def _ask_to_keep(preview: dict[str, Any]) -> bool:
-    """Whether to keep the memories of a node; False if it has no agents. Raises Failure."""
-    if not preview["agents"]:
-        return False
+    """Whether to keep the memories of a node. Raises Failure."""
+    if not preview["agents"]:  # other members may know of some
+        return True
     who = label({"name": preview["name"], "node_id": preview["revoked"]})
     stored = memory_count(preview["memories"])
     count = f"this node has {stored} from the agents of {who}, and other members may have more"

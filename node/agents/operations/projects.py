@@ -90,9 +90,13 @@ class MemberInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class RevokeInput(MemberInput):
-    """A node to exclude from the project `name`. Its memories go unless they are kept."""
+    """A node to exclude from the project `name`.
 
-    keep_memories: bool = False
+    The members keep its memories, of which they may have the last copies, unless `keep_memories` is
+    false.
+    """
+
+    keep_memories: bool = True
     dry_run: bool = False
 
 

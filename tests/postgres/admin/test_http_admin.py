@@ -86,7 +86,8 @@ async def test_a_project_is_shared_by_admitting_joining_and_revoking(
     assert joined.json() == {"joined": "a b", "pending": False}
 
     revoked = await edge.post("/api/projects/a%20b/revoke", {"node_id": other.node_id.hex()})
-    assert revoked.status_code == 200
+    assert (revoked.status_code, revoked.json()["kept"]) == (200, True)
+    assert other.node_id in edge.services.projects.resolve("a b").kept
     (project,) = (await edge.get("/api/projects")).json()["projects"]
     assert [one["node_id"] for one in project["nodes"]] == [edge.world.node.node_id.hex()]
     again = await edge.post("/api/projects/a%20b/admit", body)

@@ -27,6 +27,7 @@ class ImportArguments:
     share: bool
     no_scrub: bool
     sync: bool
+    delete_missing: bool
     yes: bool
     restore: bool
     dry_run: bool
@@ -43,6 +44,8 @@ class ImportArguments:
             raise click.UsageError("--from-user requires --user")
         if self.yes and not self.sync:
             raise click.UsageError("--yes requires --sync")
+        if self.delete_missing and not self.sync:
+            raise click.UsageError("--delete-missing requires --sync")
 
     @property
     def receiving_agent(self) -> str | None:

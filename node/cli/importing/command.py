@@ -113,6 +113,11 @@ def _checked_encoding(
 @click.option(
     "--sync", is_flag=True, help="Also delete the memories of removed files and sections."
 )
+@click.option(
+    "--delete-missing",
+    is_flag=True,
+    help="With --sync, also delete the memories of missing sources and empty files or folders.",
+)
 @click.option("--yes", is_flag=True, help="With --sync, delete without asking.")
 @click.option("--restore", is_flag=True, help="Also store texts that were forgotten or erased.")
 @click.option("--dry-run", is_flag=True, help="Show what would happen, but change nothing.")
@@ -271,7 +276,9 @@ def _delete_stale(
     """
     owner = given.owner_fields()
     fully_imported = sources.findings.complete - confirmed.failed
-    on_disk = Sync(sources.paths, sources.missing, fully_imported)
+    on_disk = Sync(
+        sources.paths, sources.missing, fully_imported, deletes_missing=given.delete_missing
+    )
     stale = on_disk.stale(node, owner, confirmed.ids)
     report["stale"] = len(stale)
     report["deleted"] = 0
@@ -285,9 +292,13 @@ def _delete_stale(
     if not given.as_json:
         click.echo(f"would delete {len(stale)}" if given.dry_run else f"{len(stale)} deleted")
     if on_disk.kept:
+        shown = on_disk.kept.most_common(SHOWN)
+        places = [(click.format_filename(path), str(count)) for path, count in shown]
+        click.echo("missing or empty, as if a disk were not mounted:", err=True)
+        print_places(places, total=len(on_disk.kept))
         raise Failure(
-            f"{sources.missing_path_error().message} Its memories without another copy are kept: "
-            f"{on_disk.kept}. To delete them, sync an empty folder or file of that name."
+            f"their memories without another copy are kept: {on_disk.kept.total()}. "
+            "To delete them, add --delete-missing."
         )
     if sources.missing and not stale:
         # No memory came from the missing path, so it is probably misspelt.

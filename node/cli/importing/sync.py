@@ -2,43 +2,56 @@
 
 A memory is stale if it came from one of the sources, the import did not find it again, and its file
 either no longer exists or was read without an error. So a file that is unreadable, skipped or in
-the wrong encoding never costs its memories. Neither does a disk that is not mounted: of a source
-that does not exist, only those memories are stale whose text was imported from elsewhere too.
+the wrong encoding never costs its memories. Neither does a disk that is not mounted, whose mount
+point is an empty folder, nor a file that a full disk has truncated. Of a path that is missing or
+empty, only those memories are stale whose text was imported from elsewhere too.
 """
 
 from __future__ import annotations
 
 import json
 import os
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from pathlib import Path
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from pathlib import Path, PurePosixPath
 from typing import Any, Final
 from unicodedata import normalize
 
 from node.cli.node_api import Api, Node
-from node.importing.origins import Origin, trail_of
+from node.importing.origins import LEVEL, Origin, trail_of
 
 BATCH: Final = 500
 """The most ids that the node deletes in one request."""
+_SYSTEM_NAMES: Final = frozenset(
+    ("lost+found", "thumbs.db", "desktop.ini", "$recycle.bin", "system volume information")
+)
+_BLANK_BYTES: Final = b" \t\r\n\0\xef\xbb\xbf\xfe\xff"
+"""White space, byte order marks, and the zeros that a crash leaves in a file."""
+_BLOCK_BYTES: Final = 4_096
 
 
 class Sync:
     """The state of the sources on disk after an import."""
 
     def __init__(
-        self, sources: Sequence[Path], missing: Collection[Path], complete: Collection[str]
+        self,
+        sources: Sequence[Path],
+        missing: Collection[Path],
+        complete: Collection[str],
+        *,
+        deletes_missing: bool,
     ) -> None:
         """`complete` has the `Origin.trail` of each file whose items all reached the node."""
-        self._roots = _origins(sources)
-        self._missing = _origins(missing)
-        self.kept = 0
-        """Memories of missing sources that have no other copy; counted by `stale`."""
-        closed: list[Path] = []
-        files = [
-            file for source in sources if source not in missing for file in _files(source, closed)
-        ]
-        self._closed = _origins(closed)
-        unread = [each for each in map(Origin.of, files) if each.trail not in complete]
+        self._roots = _Places(sources)
+        disk = _Disk()
+        for source in sources:
+            if source not in missing:
+                disk.survey(source)
+        self._missing = _Places([] if deletes_missing else [*missing, *disk.empty])
+        self.kept = Counter[Path]()
+        """The memories of each missing or empty path that have no other copy; set by `stale`."""
+        self._closed = _Places(disk.closed)
+        unread = [each for each in map(Origin.of, disk.files) if each.trail not in complete]
         self._unread_trails = {
             trail for each in unread for trail in (each.trail, each.earlier_trail)
         }
@@ -60,33 +73,45 @@ class Sync:
                 if not source_id or memory.get("user_id") != owner.get("user_id"):
                     continue
                 named = {"id": memory["id"], "source_id": source_id}
-                if _is_from(memory, self._missing):
-                    missing.append((named, _text_hash(memory)))
-                elif memory["id"] not in found and self._is_removable(memory):
+                is_gone = memory["id"] not in found
+                if is_gone and (place := self._missing.of(memory)):
+                    missing.append((named, _text_hash(memory), place))
+                elif is_gone and self._is_removable(memory):
                     stale.append(named)
-                elif self._missing:
+                elif self._missing.by_trail:
                     elsewhere.add(_text_hash(memory))
-        moved = [named for named, text in missing if text in elsewhere]
-        self.kept = len(missing) - len(moved)
-        return stale + moved
+        self.kept = Counter(place for _, text, place in missing if text not in elsewhere)
+        return stale + [named for named, text, _ in missing if text in elsewhere]
 
     def _is_removable(self, memory: Mapping[str, Any]) -> bool:
-        if not _is_from(memory, self._roots) or _is_from(memory, self._closed):
+        if not self._roots.of(memory) or self._closed.of(memory):
             return False
         if trail := trail_of(memory["source_id"]):
             return trail not in self._unread_trails
         return _earlier_path(memory) not in self._unread_paths
 
 
-def _origins(paths: Iterable[Path]) -> list[Origin]:
-    return [each for origin in map(Origin.of, paths) for each in (origin, origin.earlier)]
+class _Places:
+    """Files and folders, to look up which of them a memory came from."""
 
+    def __init__(self, paths: Iterable[Path]) -> None:
+        self.by_trail: dict[str, Path] = {}
+        self._by_name: dict[PurePosixPath, Path] = {}
+        for path in paths:
+            origin = Origin.of(path)
+            self.by_trail |= {origin.trail: path, origin.earlier_trail: path}
+            self._by_name[PurePosixPath(normalize("NFC", origin.path))] = path
 
-def _is_from(memory: Mapping[str, Any], origins: Sequence[Origin]) -> bool:
-    if trail := trail_of(memory["source_id"]):
-        return any(trail.startswith(origin.trail) for origin in origins)
-    path = _earlier_path(memory)
-    return path is not None and any(_is_within(path, origin) for origin in origins)
+    def of(self, memory: Mapping[str, Any]) -> Path | None:
+        """The outermost one that had the memory's file."""
+        if trail := trail_of(memory["source_id"]):
+            found = [self.by_trail.get(trail[:end]) for end in range(LEVEL, len(trail) + 1, LEVEL)]
+        elif name := _earlier_path(memory):
+            file = PurePosixPath(name)
+            found = [self._by_name.get(each) for each in (*reversed(file.parents), file)]
+        else:
+            return None
+        return next(filter(None, found), None)
 
 
 def _earlier_path(memory: Mapping[str, Any]) -> str | None:
@@ -107,19 +132,64 @@ def _text_hash(memory: Mapping[str, Any]) -> int:
     return hash(memory["content"].removeprefix(f"{section}\n\n"))
 
 
-def _is_within(path: str, root: Origin) -> bool:
-    return f"{path}/".startswith(normalize("NFC", f"{root.path}/"))
+class _Disk:
+    """What the sources contain."""
+
+    def __init__(self) -> None:
+        self.files: list[Path] = []
+        """Hidden ones too."""
+        self.closed: list[Path] = []
+        """The folders that cannot be read."""
+        self.empty: list[Path] = []
+        """The blank files, and the folders that have only such files, or hidden or system ones."""
+        self._filled: set[Path] = set()
+
+    def survey(self, source: Path) -> None:
+        if not source.is_dir():
+            self._add_file(source)
+            return
+        for folder, _, names in source.walk(top_down=False, on_error=self._add_unlisted):
+            if not os.access(folder, os.X_OK):  # its files can be listed, but not opened
+                self._add_closed(folder)
+                continue
+            for file in (folder / name for name in names):
+                if self._add_file(file):
+                    self._fill_parent(file)
+            if folder in self._filled:
+                self._fill_parent(folder)
+            else:
+                self.empty.append(folder)
+
+    def _add_file(self, file: Path) -> bool:
+        """Returns whether it may have content."""
+        if file.is_symlink() and not file.is_file():
+            return False
+        self.files.append(file)
+        if is_blank := _is_blank(file):
+            self.empty.append(file)
+        return not is_blank
+
+    def _add_unlisted(self, error: OSError) -> None:
+        self._add_closed(Path(error.filename))
+
+    def _add_closed(self, folder: Path) -> None:
+        self.closed.append(folder)
+        self._fill_parent(folder)
+
+    def _fill_parent(self, path: Path) -> None:
+        if not path.name.startswith((".", "~$")) and path.name.casefold() not in _SYSTEM_NAMES:
+            self._filled.add(path.parent)
 
 
-def _files(source: Path, closed: list[Path]) -> Iterator[Path]:
-    """All files, including hidden ones; folders that cannot be listed are added to `closed`."""
-    if not source.is_dir():
-        yield source
-        return
-    for folder, _, names in os.walk(
-        source, onerror=lambda error: closed.append(Path(error.filename))
-    ):
-        yield from (Path(folder, name) for name in names if Path(folder, name).exists())
+def _is_blank(file: Path) -> bool:
+    if not file.is_file():
+        return False
+    try:
+        with file.open("rb") as stream:
+            blocks = iter(lambda: stream.read(_BLOCK_BYTES), b"")
+            return not any(block.strip(_BLANK_BYTES) for block in blocks)
+    except OSError:  # the import has not read it either, so it keeps its memories
+        return False
 
 
 def delete(node: Node, owner: Mapping[str, Any], ids: Sequence[str]) -> None:

@@ -31,7 +31,7 @@ async def test_a_sync_deletes_what_is_gone_and_nothing_else(served: Edge, tmp_pa
     await done(served, "import", notes, sibling, f"{notes}/.e.md")
     await done(served, "remember", "typed")
     shutil.rmtree(tmp_path / "notes/sub")
-    write(tmp_path / "notes", {"a.md": "# A\nkept", "d.md": ""})
+    write(tmp_path / "notes", {"a.md": "# A\nkept", "d.md": "-"})
     (tmp_path / "notes/c.md").write_bytes(b"caf\xe9")
     planned = json.loads(
         (await run(served, "import", notes, "--sync", "--dry-run", "--json")).stdout
@@ -42,6 +42,39 @@ async def test_a_sync_deletes_what_is_gone_and_nothing_else(served: Edge, tmp_pa
     assert (planned["stale"], planned["deleted"], len(await stored(served))) == (3, 0, 8)
     assert "3 deleted" in (await run(served, "import", notes, "--sync", "--yes")).stdout
     assert await last_words(served) == ["hidden", "kept", "sibling", "typed", "unreadable"]
+
+
+@pytest.mark.parametrize("emptied", ["", "disk"])
+@pytest.mark.parametrize(
+    "left",
+    [{}, {".DS_Store": "x", "lost+found/#12": "x", "NOT_MOUNTED": ""}, {"deep/b.md": "\n"}],
+)
+async def test_an_empty_folder_counts_as_missing(
+    served: Edge, tmp_path: Path, emptied: str, left: dict[str, str]
+) -> None:
+    notes = write(tmp_path / "notes", {"a.md": "local", "disk/deep/b.md": "mounted"})
+    await done(served, "import", notes)
+    shutil.rmtree(tmp_path / "notes" / emptied)
+    (tmp_path / "notes" / emptied).mkdir()
+    write(tmp_path / "notes" / emptied, left)
+    synced = await run(served, "import", notes, "--sync", "--yes")
+    assert (synced.exit_code, await last_words(served)) == (1, ["local", "mounted"])
+    assert str(tmp_path / "notes" / emptied) in synced.stderr
+    await run(served, "import", notes, "--sync", "--yes", "--delete-missing")
+    assert "mounted" not in await last_words(served)
+
+
+async def test_a_truncated_file_keeps_its_memories_while_others_are_deleted(
+    served: Edge, tmp_path: Path
+) -> None:
+    notes = write(tmp_path / "notes", {"a.md": "kept", "b.md": "truncated", "c.md": "removed"})
+    await done(served, "import", notes)
+    (tmp_path / "notes/b.md").write_text("")
+    (tmp_path / "notes/c.md").unlink()
+    assert "b.md: 1" in (await run(served, "import", notes, "--sync", "--yes")).stderr
+    assert await last_words(served) == ["kept", "truncated"]
+    await done(served, "import", notes, "--sync", "--yes", "--delete-missing")
+    assert await last_words(served) == ["kept"]
 
 
 async def test_a_sync_leaves_the_memories_of_other_users(served: Edge, tmp_path: Path) -> None:

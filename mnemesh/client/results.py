@@ -310,9 +310,10 @@ class Forgotten(ReadableRepr, msgspec.Struct, frozen=True):
     forgotten_ids: tuple[str, ...] = msgspec.field(name="forgotten")  # forgotten by this call
     already_ids: tuple[str, ...] = msgspec.field(name="already")  # forgotten earlier
     held_ids: tuple[str, ...] = msgspec.field(default=(), name="held")  # kept by a legal hold
+    current_again: tuple[str, ...] = ()  # the ids of what they had replaced
 
     _SHOWN = ("forgotten_ids", "already_ids")
-    _SHOWN_UNLESS_EMPTY = ("held_ids",)
+    _SHOWN_UNLESS_EMPTY = ("held_ids", "current_again")
 
     @property
     def forgotten(self) -> tuple[bytes, ...]:
@@ -330,8 +331,10 @@ class Deleted(ReadableRepr, msgspec.Struct, frozen=True):
 
     deleted_ids: tuple[str, ...] = msgspec.field(name="deleted")  # deleted by this call
     already_ids: tuple[str, ...] = msgspec.field(name="already")  # deleted earlier
+    current_again: tuple[str, ...] = ()  # the ids of what they had replaced
 
     _SHOWN = ("deleted_ids", "already_ids")
+    _SHOWN_UNLESS_EMPTY = ("current_again",)
 
     @property
     def deleted(self) -> tuple[bytes, ...]:

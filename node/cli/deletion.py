@@ -22,7 +22,7 @@ from node.cli.filter_options import filter_options, given_filters
 from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.erase import WAIT_S, request_erasure
 from node.cli.privacy.erasures import NOT_FOUND, print_erasure
-from node.cli.terminal import MEMORY_HEADS, memory_rows, print_json, safe, table
+from node.cli.terminal import MEMORY_HEADS, memory_count, memory_rows, print_json, safe, table
 from node.cli.user_options import all_users_option, user_fields
 
 _COMMON: Final = ("--user", "--all-users", "--agent", "--like", "--dry-run", "--yes", "--json")
@@ -36,7 +36,7 @@ _deletion_options: Final = combined(
         help="Show the memories closest to TEXT with their ids, without removing anything.",
     ),
     filter_options,
-    click.option("--dry-run", is_flag=True, help="Only count the memories that match the filters."),
+    click.option("--dry-run", is_flag=True, help="Only count what the filters would remove."),
     click.option("--yes", is_flag=True, help="Do not ask for confirmation when using filters."),
     click.option(
         "--reason", metavar="TEXT", help="Stored in the history for as long as the text is."
@@ -63,6 +63,9 @@ def forget(node: Node, evidence: bool, **given: Any) -> None:
     Give ids, or filters to forget all memories of the agent that match; at least one filter is
     required. They leave out the memories of end users, unless you give --user or --all-users.
     --like only shows the ids of similar memories.
+
+    A user's memory takes its earlier versions along. If a memory has no user, what it has replaced
+    is current again.
 
     \b
     Examples:
@@ -180,10 +183,7 @@ def _remove(node: Node, command: str, past_tense: str, given: dict[str, Any]) ->
             require_terminal()
             matches = node.call(getattr(Api, command), **body, dry_run=True)
             _mention_users(matches)
-            if matches["count"] == 1:
-                confirm(f"1 memory matches. {command} it?")
-            else:
-                confirm(f"{matches['count']} memories match. {command} them?")
+            confirm(f"{command.capitalize()} {memory_count(matches['count'])}?")
     elif dry_run:
         raise click.UsageError("--dry-run requires a filter")
     else:
@@ -215,6 +215,8 @@ def _print_answer(answer: dict[str, Any], command: str, past_tense: str) -> None
             click.echo(f"{past_tense}  {memory_id}{note}")
         for memory_id in answer["already"]:
             click.echo(f"already gone  {memory_id}")
+    for memory_id in answer.get("current_again", ()):
+        click.echo(f"current again  {memory_id}")
 
 
 COMMANDS = (delete, forget, recover)

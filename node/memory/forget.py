@@ -1,14 +1,19 @@
 """Soft delete, which can be undone, and forget, which removes memories here and at every peer.
 
 All functions change only memories of the given agent and of the user that it acts for.
+
+Removing a memory makes those current again that it has replaced. A user cannot see those, and would
+be surprised to find her former address in place of the one that she had forgotten. So forgetting a
+user's memory also forgets its earlier versions; the rest stay superseded, see `marks.py`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -35,7 +40,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
-from storage.rows.memory import history, imported, memories, memory_lists, sessions
+from storage.rows.memory import corrections, history, imported, memories, memory_lists, sessions
 from storage.rows.mesh import repair
 from storage.rows.privacy import restrictions
 from storage.users import EVERYONE
@@ -51,14 +56,16 @@ async def forget(
     *,
     actor: str = "api",
     reason: str | None = None,
+    replaced: set[MemoryId] | None = None,
 ) -> ForgetResult:
-    """Remove 1 to 500 memories permanently, and the knowledge graph facts derived from them.
+    """Remove 1 to 500 memories permanently, with all else that is in their `_Reach`.
 
-    A turn takes its `_repetitions` with it. Idempotent. Raises NotFound, with nothing changed,
-    for an id that is neither a memory of the agent nor was one.
+    Adds to `replaced` the memories that stay and that they had superseded; see `current_among`.
+    Idempotent. Raises NotFound, with nothing changed, for an id that is neither a memory of the
+    agent nor was one.
     """
     _check_count(ids)
-    return await _forget_ids(context, agent, sorted(set(ids)), actor, reason)
+    return await _forget_ids(context, agent, sorted(set(ids)), actor, reason, replaced)
 
 
 async def soft_delete(
@@ -68,16 +75,17 @@ async def soft_delete(
     *,
     actor: str = "api",
     reason: str | None = None,
+    replaced: set[MemoryId] | None = None,
 ) -> list[MemoryId]:
     """Soft-delete 1 to 500 memories, which `recover` undoes; returns the ids that were live.
 
     Derived facts are hidden with them, and peers purge their copies at once. Those that were
-    deleted already now count as deleted by the caller. Raises NotFound as
-    `forget` does, and NotHome for a memory of an agent on another node.
+    deleted already now count as deleted by the caller. `replaced` and NotFound are as in
+    `forget`. Raises NotHome for a memory of an agent on another node.
     """
     _check_count(ids)
     asked = set(ids)
-    deleted = await _soft_delete_ids(context, agent, sorted(asked), actor, reason)
+    deleted = await _soft_delete_ids(context, agent, sorted(asked), actor, reason, replaced)
     return [each for each in deleted if each in asked]
 
 
@@ -105,6 +113,7 @@ async def soft_delete_matching(
     *,
     actor: str = "api",
     reason: str | None = None,
+    replaced: set[MemoryId] | None = None,
     check: Callable[[], object] = lambda: None,
 ) -> int:
     """`soft_delete` for all memories of the agent that match; returns the count.
@@ -118,7 +127,9 @@ async def soft_delete_matching(
         asked = {*ids} - done
         if not asked:
             return 0
-        deleted = await _soft_delete_ids(context, agent, [*asked], actor, reason, skip_missing=True)
+        deleted = await _soft_delete_ids(
+            context, agent, [*asked], actor, reason, replaced, skip_missing=True
+        )
         done.update(deleted)
         return len(asked.intersection(deleted))
 
@@ -132,6 +143,7 @@ async def forget_matching(
     *,
     actor: str = "api",
     reason: str | None = None,
+    replaced: set[MemoryId] | None = None,
     check: Callable[[], object] = lambda: None,
 ) -> int:
     """`forget` for all memories of the agent that match, deleted ones too; returns the count.
@@ -140,8 +152,8 @@ async def forget_matching(
     """
 
     async def remove(ids: Sequence[MemoryId]) -> int:
-        done = await _forget_ids(context, agent, ids, actor, reason, skip_missing=True)
-        return len({*done.gone, *done.already}.difference(done.kept))
+        done = await _forget_ids(context, agent, ids, actor, reason, replaced, skip_missing=True)
+        return _count(done)
 
     return await _for_matching(context, agent, filters, remove, check, deleted=True)
 
@@ -153,7 +165,7 @@ async def forget_all(context: WriteContext, agent: AgentProfile, *, actor: str) 
     agent = replace(agent, users=EVERYONE)
     while ids := await context.db.read(memory_lists.ids_of_agent, agent.id, MAX_IDS, after=after):
         done = await _forget_ids(context, agent, ids, actor, None, skip_missing=True)
-        total = total + len(ids) - len(done.kept)
+        total += _count(done)
         after = ids[-1]
     return total
 
@@ -166,8 +178,52 @@ async def forget_unshared(context: WriteContext, agent: AgentProfile, *, actor: 
     for start in range(0, len(unshared), MAX_IDS):
         ids = unshared[start : start + MAX_IDS]
         done = await _forget_ids(context, agent, ids, actor, None, skip_missing=True)
-        total = total + len(ids) - len(done.kept)
+        total += _count(done)
     return total
+
+
+def _count(done: ForgetResult) -> int:
+    return len({*done.gone, *done.already}.difference(done.kept))
+
+
+async def current_among(
+    context: IndexContext, agent: AgentProfile, replaced: Collection[MemoryId]
+) -> list[MemoryId]:
+    """Those of the memories that are current after a removal, and that the agent may read."""
+    if not replaced:
+        return []
+    viewer = context.agents.viewer(agent)
+    ids = sorted(replaced)
+    current: list[MemoryId] = []
+    for start in range(0, len(ids), MAX_IDS):
+        page = ids[start : start + MAX_IDS]
+        rows = await context.db.read_committed(
+            memory_lists.visible_by_ids, page, viewer, context.now()
+        )
+        current += (row.id for row in rows)
+    return current
+
+
+async def count_to_forget(
+    context: WriteContext, agent: AgentProfile, filters: Filters, limit: int
+) -> int:
+    """What `forget_matching` would return, up to `limit`. Raises InvalidInput without a filter."""
+    filters = checked_filters(agent, filters)
+
+    async def doomed_with(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
+        rows = await _own_rows(tx, agent, ids, lock=False)
+        reach = await _reach(tx, context, agent, rows, lock=False)
+        restricted = await restrictions.among(tx, [x.id for x in reach.derived if x.deleted_at])
+        found = {row.id for row in reach.rows + reach.derived} - restricted
+        return found - await tombstones.under_hold(tx, [*found])
+
+    ids = await context.db.read(
+        memory_lists.matching, agent.id, filters, limit, deleted=True, users=agent.users
+    )
+    doomed: set[MemoryId] = set()
+    for start in range(0, len(ids), MAX_IDS):
+        doomed |= await context.db.read(doomed_with, ids[start : start + MAX_IDS])
+    return min(len(doomed), limit)
 
 
 async def count_matching(
@@ -239,6 +295,7 @@ async def _forget_ids(
     ids: Sequence[MemoryId],
     actor: str,
     reason: str | None,
+    replaced: set[MemoryId] | None = None,
     *,
     skip_missing: bool = False,
 ) -> ForgetResult:
@@ -250,8 +307,10 @@ async def _forget_ids(
         absent = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
         await _check_forgotten(tx, context, agent, absent)
         tx.changes.purge(absent)  # the commit that forgot them may have been in doubt
-        rows += await _repetitions(tx, agent, rows)
-        derived = await _derived_rows(tx, context, rows)
+        reach = await _reach(tx, context, agent, rows)
+        rows, derived = reach.rows, reach.derived
+        if replaced is not None:
+            replaced.update(reach.replaced)
         shared = [
             row.id for row in rows + derived if row.announced_at is not None and row.project_id
         ]
@@ -280,6 +339,7 @@ async def _soft_delete_ids(
     ids: Sequence[MemoryId],
     actor: str,
     reason: str | None,
+    replaced: set[MemoryId] | None,
     *,
     skip_missing: bool = False,
 ) -> list[MemoryId]:
@@ -296,9 +356,13 @@ async def _soft_delete_ids(
         hidden = [row.id for row in rows if row.deleted_at is not None]
         await delete_again(tx, context.node, hidden, actor=actor, reason=reason)
         live = [row for row in rows if row.deleted_at is None]
-        return await soft_delete_rows(
+        deleted = await soft_delete_rows(
             tx, context.node, context.derivations, live, Cause.CALLER, actor=actor, reason=reason
         )
+        has_derived = len(deleted) > len(live)
+        if replaced is not None and (has_derived or any(row.corrects for row in live)):
+            replaced.update(await corrections.earlier_versions(tx, deleted))
+        return deleted
 
     return await context.publisher.commit(work)
 
@@ -344,12 +408,49 @@ async def _lock_derived(tx: Tx, context: WriteContext, agent: AgentProfile) -> N
         await context.derivations.lock(tx, agent.id, agent.user_id)
 
 
-async def _derived_rows(tx: Tx, context: WriteContext, rows: Sequence[Memory]) -> list[Memory]:
-    ids = {*await context.derivations.descendants(tx, rows)} - {row.id for row in rows}
-    return await memories.by_ids(tx, [*ids], lock=True) if ids else []
+class _Reach(msgspec.Struct):
+    """What a forget concerns."""
+
+    rows: list[Memory]
+    """The memories asked for, their `_repetitions`, and the earlier versions of a user's."""
+    derived: list[Memory] = []
+    """What was derived from those."""
+    replaced: list[MemoryId] = []
+    """What those without a user have superseded, which may become current."""
 
 
-async def _repetitions(tx: Tx, agent: AgentProfile, rows: Sequence[Memory]) -> list[Memory]:
+async def _reach(
+    tx: Tx, context: WriteContext, agent: AgentProfile, rows: list[Memory], *, lock: bool = True
+) -> _Reach:
+    """An earlier turn has repetitions too, and its claims have earlier values, so this repeats."""
+    reach = _Reach([])
+    seen: set[MemoryId] = set()
+    while rows:
+        repeated = await _repetitions(tx, agent, rows, lock=lock)
+        rows = rows + [row for row in repeated if row.id not in seen]
+        seen.update(row.id for row in rows)
+        made = {*await context.derivations.descendants(tx, rows)} - seen
+        derived = await memories.by_ids(tx, [*made], lock=lock) if made else []
+        seen.update(made)
+        reach.rows += rows
+        reach.derived += derived
+
+        general = [row.id for row in rows + derived if row.user_id is None and row.corrects]
+        of_users = [row.id for row in rows + derived if row.user_id is not None]
+        reach.replaced += await corrections.earlier_versions(tx, general)
+        # An earlier claim goes only with its source text, which it marks as outdated.
+        stated = await corrections.earlier_versions(tx, of_users, with_derived=False)
+        earlier = sorted({*stated} - seen)
+        if not earlier:
+            break
+        seen.update(earlier)
+        rows = await _own_rows(tx, agent, earlier, lock=lock)
+    return reach
+
+
+async def _repetitions(
+    tx: Tx, agent: AgentProfile, rows: Sequence[Memory], *, lock: bool = True
+) -> list[Memory]:
     """What repeats the turns among `rows`, though the caller has not stored it and may not know it.
 
     Those are their superseded copies, and the summary of an assistant's compaction.
@@ -360,12 +461,14 @@ async def _repetitions(tx: Tx, agent: AgentProfile, rows: Sequence[Memory]) -> l
     copies = set(await sessions.abandoned_copies(tx, turns))
     copies.update(await sessions.compaction_summaries(tx, turns))
     copies.difference_update(row.id for row in rows)
-    return await _own_rows(tx, agent, sorted(copies)) if copies else []
+    return await _own_rows(tx, agent, sorted(copies), lock=lock) if copies else []
 
 
-async def _own_rows(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId]) -> list[Memory]:
-    """Lock the rows and return the agent's own, except those under a processing restriction."""
-    rows = await memories.by_ids(tx, ids, lock=True)
+async def _own_rows(
+    tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId], *, lock: bool = True
+) -> list[Memory]:
+    """The agent's own among the rows, except those under a processing restriction."""
+    rows = await memories.by_ids(tx, ids, lock=lock)
     deleted = [row.id for row in rows if row.deleted_at]
     restricted = await restrictions.among(tx, deleted)
     owned = (row for row in rows if agent.owns(row))

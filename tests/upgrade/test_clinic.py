@@ -272,7 +272,7 @@ def test_a_claim_is_outdated_from_the_day_after_its_end(mesh: tuple[Member, Memb
     assert outdated_since(clinic.RUNNING, as_of="2091-01-01T00:00:00Z") == ["2090-07-01"]
 
 
-def test_a_replaced_claim_returns_when_its_successor_is_forgotten(
+def test_a_replaced_claim_returns_when_its_successor_is_deleted(
     mesh: tuple[Member, Member],
 ) -> None:
     _, b = mesh
@@ -281,7 +281,7 @@ def test_a_replaced_claim_returns_when_its_successor_is_forgotten(
         return [each for each in (clinic.OLD_DRUG, clinic.DRUG) if each.value in profile(b)]
 
     assert drugs() == [clinic.DRUG]
-    b.http.post("/api/memory/forget", id=b.id_of(clinic.DRUG.value), **CLAIMS_OWNER)
+    b.http.post("/api/memory/delete", id=b.id_of(clinic.DRUG.value), **CLAIMS_OWNER)
     assert drugs() == [clinic.OLD_DRUG]
 
 
@@ -330,6 +330,7 @@ def test_a_sync_follows_the_files_that_changed_since_the_upgrade(
     folder = b.files / HOME / handbook.name
     (folder / "rules.md").write_text(handbook.files["rules.md"].replace(old, new))
     (folder / "diary" / "2024-03-05.md").unlink()
+    (folder / "diary").rmdir()
 
     report = import_again(b.node, b.files, *handbook.arguments, "--sync", "--yes")
     assert changes_in(report) == {"updated": 1, "deleted": 1}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, Any, ClassVar, Final, TypeAlias
 
@@ -34,6 +34,8 @@ from node.memory.forget import (
     MAX_IDS,
     checked_filters,
     count_matching,
+    count_to_forget,
+    current_among,
     forget_matching,
     soft_delete,
     soft_delete_matching,
@@ -61,8 +63,8 @@ MAX_CANDIDATES: Final = 10
 class DeletionInput(Input):
     """The memories to delete: `id`, `ids`, or all of the agent's that match `filters`.
 
-    A `query` deletes nothing and returns similar memories. `dry_run` only counts the matches of
-    `filters`. They match the memories of `user_id`, or else only the general ones, unless
+    A `query` deletes nothing and returns similar memories. `dry_run` only counts what `filters`
+    would remove. They match the memories of `user_id`, or else only the general ones, unless
     `all_users` is set.
     """
 
@@ -90,14 +92,16 @@ class DeletionResult(msgspec.Struct, frozen=True):
     done: tuple[MemoryId, ...]
     already: tuple[MemoryId, ...]
     held: tuple[MemoryId, ...] = ()
+    current_again: Sequence[MemoryId] = ()
 
 
 class MatchCount(msgspec.Struct, frozen=True):
-    """The number of deleted memories, or in a dry run that of the matches, up to MAX_COUNT."""
+    """The number of deleted memories, which a dry run counts up to MAX_COUNT."""
 
     count: int
     dry_run: bool
     of_users: int = 0
+    current_again: Sequence[MemoryId] = ()
 
 
 Deletion: TypeAlias = DeletionResult | MatchCount | RecallResult
@@ -108,6 +112,7 @@ class DeletedIds(Result):
 
     deleted: list[str]
     already: list[str]
+    current_again: Omittable[list[str]] = UNSET  # what they had replaced
 
 
 class ForgottenIds(Result):
@@ -116,6 +121,7 @@ class ForgottenIds(Result):
     forgotten: list[str]
     already: list[str]
     held: Omittable[list[str]] = UNSET
+    current_again: Omittable[list[str]] = UNSET  # what they had replaced
 
 
 class Candidates(Result):
@@ -127,8 +133,9 @@ class Candidates(Result):
 
 
 class Matches(Result):
-    """How many memories matched the filters; a dry run counts up to `limit`.
+    """How many memories the filters removed; a dry run counts up to `limit`.
 
+    A forget also counts the claims and earlier versions that go with the matches.
     `of_users` further ones match too, but were left alone because the call names no user. Only a
     credential with the permission `all_users` gets that number.
     """
@@ -137,12 +144,19 @@ class Matches(Result):
     dry_run: Omittable[bool] = UNSET
     limit: Omittable[int] = UNSET
     of_users: Omittable[int] = UNSET
+    current_again: Omittable[list[str]] = UNSET  # what they had replaced; not in a dry run
+
+
+def _texts_if_any(ids: Sequence[MemoryId]) -> Omittable[list[str]]:
+    return [*map(id_text, ids)] or UNSET
 
 
 def _deleted(call: Call, given: DeletionInput, done: Deletion) -> DeletedIds | Matches | Candidates:
     if not isinstance(done, DeletionResult):
         return _matched(call, done)
-    return DeletedIds([*map(id_text, done.done)], [*map(id_text, done.already)])
+    return DeletedIds(
+        [*map(id_text, done.done)], [*map(id_text, done.already)], _texts_if_any(done.current_again)
+    )
 
 
 @operation(
@@ -160,11 +174,15 @@ async def delete(call: Call, given: DeletionInput) -> Deletion:
         return await _delete_matching(call, agent, given, soft_delete_matching, with_deleted=False)
     ids = await _ids(call, agent, given)
     _tell_hooks(call, agent)
+    context = call.services.writing
+    replaced: set[MemoryId] = set()
     deleted_now = await soft_delete(
-        call.services.writing, agent, ids, actor=call.credential.actor, reason=given.reason
+        context, agent, ids, actor=call.credential.actor, reason=given.reason, replaced=replaced
     )
     deleted = set(deleted_now)
-    return DeletionResult(tuple(deleted_now), tuple(each for each in ids if each not in deleted))
+    already = tuple(each for each in ids if each not in deleted)
+    current = await current_among(context, agent, replaced)
+    return DeletionResult(tuple(deleted_now), already, current_again=current)
 
 
 def _forgotten(
@@ -172,8 +190,12 @@ def _forgotten(
 ) -> ForgottenIds | Matches | Candidates:
     if not isinstance(done, DeletionResult):
         return _matched(call, done)
-    held = [*map(id_text, done.held)]
-    return ForgottenIds([*map(id_text, done.done)], [*map(id_text, done.already)], held or UNSET)
+    return ForgottenIds(
+        [*map(id_text, done.done)],
+        [*map(id_text, done.already)],
+        _texts_if_any(done.held),
+        _texts_if_any(done.current_again),
+    )
 
 
 @operation(
@@ -185,20 +207,27 @@ def _forgotten(
     idempotent=True,
 )
 async def forget(call: Call, given: DeletionInput) -> Deletion:
-    """Remove memories permanently, here and at every peer."""
+    """Remove memories permanently, here and at every peer.
+
+    A user's memory takes its earlier versions along. If a memory has no user, what it has replaced
+    is current again.
+    """
     agent = call.agent(given.agent_id)
     if given.query is not None or given.filters is not None:
         await call.services.spool.catch_up()
         return await _delete_matching(call, agent, given, _forget_with_queued, with_deleted=True)
     ids = await _ids(call, agent, given)
     _tell_hooks(call, agent)
+    context = call.services.writing
+    replaced: set[MemoryId] = set()
     result = await forgetting.forget(
-        call.services.writing, agent, ids, actor=call.credential.actor, reason=given.reason
+        context, agent, ids, actor=call.credential.actor, reason=given.reason, replaced=replaced
     )
     already = frozenset(result.already)
-    # `gone` includes memories derived from the requested ones.
+    # `gone` includes the memories that went with the requested ones.
     done = tuple(each for each in dict.fromkeys((*ids, *result.gone)) if each not in already)
-    return DeletionResult(done, result.already, result.kept)
+    current = await current_among(context, agent, replaced)
+    return DeletionResult(done, result.already, result.kept, current)
 
 
 async def _forget_with_queued(
@@ -241,7 +270,7 @@ async def _delete_matching(
 ) -> MatchCount | RecallResult:
     """Apply `remove` to the memories that match the filters, or search for the `query`.
 
-    `with_deleted`: `remove` also applies to soft-deleted memories, so a dry run counts them.
+    `with_deleted`: `remove` forgets, and so also applies to soft-deleted memories.
     """
     if given.query is not None:
         _check_exclusive(given, "query")
@@ -251,21 +280,27 @@ async def _delete_matching(
     context = call.services.writing
     if given.dry_run:
         call.spend("recall")
-        count = await count_matching(context, agent, wanted, MAX_COUNT, deleted=with_deleted)
+        if with_deleted:
+            count = await count_to_forget(context, agent, wanted, MAX_COUNT)
+        else:
+            count = await count_matching(context, agent, wanted, MAX_COUNT, deleted=False)
         of_users = await _count_left_out(call, agent, wanted, with_deleted=with_deleted)
         return MatchCount(count, dry_run=True, of_users=of_users)
     call.spend("batchForget")
     _tell_hooks(call, agent)
+    replaced: set[MemoryId] = set()
     count = await remove(
         context,
         agent,
         wanted,
         actor=call.credential.actor,
         reason=given.reason,
+        replaced=replaced,
         check=lambda: call.current(agent.id),
     )
     of_users = await _count_left_out(call, agent, wanted, with_deleted=with_deleted)
-    return MatchCount(count, dry_run=False, of_users=of_users)
+    current = await current_among(context, agent, replaced)
+    return MatchCount(count, dry_run=False, of_users=of_users, current_again=current)
 
 
 def _tell_hooks(call: Call, agent: AgentProfile) -> None:
@@ -326,4 +361,5 @@ def _matched(call: Call, found: MatchCount | RecallResult) -> Matches | Candidat
         return Candidates(dry_run=True, candidates=hits, limit=MAX_CANDIDATES)
     if found.dry_run:
         return Matches(found.count, dry_run=True, limit=MAX_COUNT, of_users=found.of_users or UNSET)
-    return Matches(found.count, of_users=found.of_users or UNSET)
+    current = _texts_if_any(found.current_again)
+    return Matches(found.count, of_users=found.of_users or UNSET, current_again=current)

@@ -2,7 +2,8 @@
 
 A replacement deletes nothing. A memory's mark is a function of the rows on this node, and is
 computed again whenever it or a successor changes. So the order of arrival does not matter, and
-every way of deleting a successor makes the old memory current again.
+every way of deleting a successor makes the old memory current again. `marks.py` has the exception
+for a user's memories.
 
 The mark is stored once per row and not per viewer, so searches need no further condition. The
 author's read policy therefore decides for all agents of its node whether a colleague's correction

@@ -6,6 +6,9 @@ private or outside their interests. So does a successor that names a former id o
 since peers do not know that id.
 In all cases, the home withdraws what it has derived from the memory, which no peer could tell.
 
+A user's memory does not return when its successor is forgotten or erased. Unless it was forgotten
+too, as the earlier versions of the same agent are, its home withdraws it and makes its mark final.
+
 All functions run in the caller's transaction, which locks derived data before any memory.
 """
 
@@ -33,6 +36,9 @@ def due_mark(context: IndexContext, verdict: Verdict) -> Mark | None:
     """The mark that a memory must get on this node; None if it stays as it is."""
     present = verdict.present
     due = verdict.due
+    if verdict.is_final:
+        is_home = context.node.keys.has_agent(verdict.agent_id)
+        return present._replace(is_own=True) if is_home and verdict.is_live else None
     if not (present.is_own or due.is_own):
         return None if due == present else due
     if (present.successor, present.is_own) == (due.successor, due.is_own):
@@ -63,7 +69,11 @@ async def apply(
         if not await _is_writable(tx, context, row):
             continue
         has_new_versions = True
-        if due.is_own:
+        if each.is_final:
+            assert due.successor is not None
+            successors = {row.id: due.successor}
+            await supersede_rows(tx, context.node, [row], successors, actor=actor, at=due.since)
+        elif due.is_own:
             ended[due._replace(since=at or due.since)].append(row)
         else:
             await resume(tx, context, row, actor, due)

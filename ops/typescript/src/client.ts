@@ -154,7 +154,7 @@ export class Mnemesh {
     return new Watch(this.#transport, this.#completed("watch", WATCH_ROUTE, fields), signal);
   }
 
-  /** Permanently deletes memories on every node. */
+  /** Permanently deletes memories on every node. A user's memory takes its earlier versions along. */
   async forget(
     ids: string | readonly string[],
     { signal, ...fields }: Options<types.ForgetFields, "id" | "ids" | "query" | "filters" | "dry_run"> = {},

@@ -39,6 +39,7 @@ class Verdict(msgspec.Struct, frozen=True):
     expires_at: datetime | None  # of the successor
     present: Mark
     due: Mark
+    is_final: bool  # it is a user's, and its last successor was forgotten or erased
 
 
 async def involved(tx: Tx) -> tuple[dict[MemoryId, tuple[MemoryId, ...]], set[MemoryId]]:
@@ -64,6 +65,7 @@ async def verdicts(tx: Tx, ids: Sequence[MemoryId], now: datetime) -> list[Verdi
             row["expires_at"],
             Mark(row["superseded_by"], row["superseded_at"], row["replaced"]),
             Mark(row["successor"], row["since"], row["is_own"]),
+            row["is_final"],
         )
         for row in await tx.fetch(SQL.verdicts, ids=list(ids), now=now)
     ]
@@ -90,6 +92,14 @@ async def set_names(tx: Tx, memory_id: MemoryId, names: Sequence[MemoryId]) -> N
     """Change what a memory names, without a new version."""
     await tx.execute(SQL.set_names, id=memory_id, names=list(names) or None)
     tx.changes.marked.add(memory_id)
+
+
+async def earlier_versions(
+    tx: Tx, ids: Sequence[MemoryId], *, with_derived: bool = True
+) -> list[MemoryId]:
+    """The memories of any agent that these have superseded, also in several steps."""
+    rows = await tx.fetch(SQL.earlier_versions, ids=list(ids)) if ids else []
+    return [row["id"] for row in rows if with_derived or not row["is_derived"]]
 
 
 async def own_successors(tx: Tx, memory: Memory) -> list[MemoryId]:

@@ -16,7 +16,9 @@ WHERE (superseded_by IS NOT NULL AND (corrected OR replaced)) OR corrects IS NOT
 SELECT o.id, o.agent_id, EXISTS (SELECT FROM live_rows l WHERE l.id = o.id OFFSET 0) AS is_live, n.expires_at,
        o.superseded_by, o.superseded_at, o.replaced,
        n.id AS successor, CASE WHEN n.id IS NOT NULL THEN greatest(n.created_at, o.created_at, n.starts_at) END AS since,
-       coalesce(n.agent_id = o.agent_id OR o.id::bytea <> ALL (n.corrects), false) AS is_own
+       coalesce(n.agent_id = o.agent_id OR o.id::bytea <> ALL (n.corrects), false) AS is_own,
+       n.id IS NULL AND o.user_id IS NOT NULL AND EXISTS (
+           SELECT FROM tombstones t WHERE t.memory_id = o.superseded_by AND t.cause <> 'supersede' OFFSET 0) AS is_final
 FROM memories o LEFT JOIN LATERAL (
     SELECT c.id, c.agent_id, c.created_at, c.expires_at, c.corrects, plan.starts_at
     FROM (SELECT s.id, s.created_at, s.first_hlc, s.former_ids FROM (
@@ -75,6 +77,18 @@ UPDATE memories SET corrects = :names WHERE id = :id;
 -- name: keep_ended
 -- Make the marks of these memories final.
 UPDATE memories SET replaced = false WHERE id = ANY (:ids::bytea[]) AND replaced;
+
+-- name: earlier_versions
+-- The memories that these have superseded, also in several steps, without those that are forgotten.
+WITH RECURSIVE chain (id) AS (
+    SELECT unnest((SELECT :ids::bytea[]))
+    UNION
+    SELECT m.id::bytea FROM chain c CROSS JOIN LATERAL (
+        SELECT id FROM memories WHERE superseded_by = c.id AND superseded_by IS NOT NULL OFFSET 0) m
+)
+SELECT id, EXISTS (SELECT FROM derived_memories d WHERE d.memory_id = c.id OFFSET 0) AS is_derived
+FROM (SELECT id FROM chain EXCEPT SELECT unnest((SELECT :ids::bytea[]))) c
+WHERE NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = c.id OFFSET 0);
 
 -- name: own_successors
 -- The memories of an agent that name one, deleted ones included.

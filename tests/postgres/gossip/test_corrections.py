@@ -19,7 +19,7 @@ from storage.filters import Filters
 from storage.model import ReadPolicy, Visibility
 from storage.rows.maintenance import retention
 from tests.support.mesh import FAST, NarrowEmbedder, until
-from tests.support.team import all_find, member, pair
+from tests.support.team import KEEPS_ALL, all_find, member, pair
 
 pytestmark = pytest.mark.slow
 
@@ -208,3 +208,28 @@ async def test_a_former_members_memories_reach_newcomers_after_a_switch_of_the_m
     late = await member(town, "cy", ann.agent.project_id, ann)
     await until(lambda: late.node.has(wrong.id), "the corrected memory has arrived")
     await all_find([late], RIGHT, long)
+
+
+async def test_no_earlier_version_of_a_users_forgotten_memory_returns_on_any_node(town):
+    team = ann, bob = await pair(town, replace(KEEPS_ALL, keep_users=True))
+    for each in team:
+        each.agent = each.agent.for_user("eve")
+    shared = {"user_id": "eve", "visibility": Visibility.GLOBAL}
+    wrong = await ann.says(WRONG, **shared)
+    await all_find(team, WRONG)
+    right = await bob.says(RIGHT, wrong, **shared)
+    await all_find(team, RIGHT)
+    newer = await bob.says(NEWER, right, **shared)
+    await all_find(team, NEWER)
+
+    await bob.node.forget(bob.agent, newer.id)
+
+    async def is_withdrawn():
+        return wrong.id not in await bob.node.live()
+
+    await until(is_withdrawn, "ann's node has ended her version")
+    for each in team:
+        assert await each.finds() == set()
+        assert await each.node.tombstoned(newer.id)
+    assert await bob.finds(superseded=True) == set()
+    assert await ann.finds(superseded=True) == {WRONG}

@@ -99,7 +99,12 @@ async def test_an_announced_change_comes_into_force_on_its_date(edge, chat, is_r
     assert await current_claims(edge) == [PLAN["value"]]
     assert "[outdated since 2026-10: city]" in await context_of(edge, "Where do I live?")
     assert "Leipzig" in await profile_of(edge, as_of="2026-09-15")
-    await post(edge, "memory/forget", id=plan, user_id="ann")
+    await post(edge, "memory/delete", id=plan, user_id="ann")
+    assert await current_claims(edge) == [LEIPZIG["value"]]
+
+
+async def test_forgetting_a_plan_before_its_date_leaves_the_present_value(edge, chat):
+    await post(edge, "memory/forget", id=await plan_a_move(edge, chat), user_id="ann")
     assert await current_claims(edge) == [LEIPZIG["value"]]
 
 

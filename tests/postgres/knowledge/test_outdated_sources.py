@@ -85,20 +85,31 @@ async def test_the_past_is_still_found(edge, chat):
     assert "outdated" not in await context_of(edge, "Where do I live?", as_of="2026-03-01")
 
 
-@pytest.mark.parametrize("verb", ["forget", "delete"])
-@pytest.mark.parametrize("target", ["text", "claim"])
-async def test_removing_the_successor_undoes_it_all(edge, chat, verb, target):
+async def remove_successor(edge, chat, verb, target):
     _, new = await move(edge, chat)
     if target == "claim":
         new = (await hits(edge, "Where do I live?"))[0]["id"]
     await post(edge, f"memory/{verb}", id=new, user_id="ann")
+    return new
+
+
+@pytest.mark.parametrize("target", ["text", "claim"])
+async def test_deleting_the_successor_undoes_it_all(edge, chat, target):
+    new = await remove_successor(edge, chat, "delete", target)
     assert await current_claims(edge) == [LEIPZIG["value"]]
     assert "outdated" not in await context_of(edge, "Where do I live?")
     assert "Leipzig" in await links(edge)
-    if verb == "delete":
-        await post(edge, "memory/recover", id=new, user_id="ann")
-        assert await current_claims(edge) == [HAMBURG["value"]]
-        assert await links(edge) == ["Hamburg"]
+    await post(edge, "memory/recover", id=new, user_id="ann")
+    assert await current_claims(edge) == [HAMBURG["value"]]
+    assert await links(edge) == ["Hamburg"]
+
+
+@pytest.mark.parametrize("target", ["text", "claim"])
+async def test_forgetting_the_successor_brings_nothing_back(edge, chat, target):
+    await remove_successor(edge, chat, "forget", target)
+    await settle(edge)
+    assert await current_claims(edge) == []
+    assert "Leipzig" not in await links(edge)
 
 
 async def test_forgetting_the_middle_of_three_values_brings_nothing_back(edge, chat):
@@ -140,8 +151,8 @@ async def test_a_fact_that_was_stated_twice_is_outdated_in_both_texts(edge, chat
     assert (await current_claims(edge), await links(edge)) == ([LEIPZIG["value"]], ["Leipzig"])
     moved = await note(edge, chat, "2026-06-20", NEW, HAMBURG)
     assert (await context_of(edge, "Where do I live?")).count("[outdated since 2026-06-20") == 2
-    for each in (second, moved):
-        await post(edge, "memory/forget", id=each, user_id="ann")
+    await post(edge, "memory/forget", id=second, user_id="ann")
+    await post(edge, "memory/delete", id=moved, user_id="ann")
     assert (await current_claims(edge), await links(edge)) == ([LEIPZIG["value"]], ["Leipzig"])
 
 
@@ -184,7 +195,7 @@ async def test_one_text_can_end_several_claims(edge, chat):
     left = fact(new, "employer", "The user left for Nordlicht.", replaces="analyst Petra")
     successor = await note(edge, chat, "2026-05-29", new, left)
     assert await current_claims(edge) == ["Jonas works at Helio.", left["value"]]
-    await post(edge, "memory/forget", id=successor, user_id="ann")
+    await post(edge, "memory/delete", id=successor, user_id="ann")
     assert len(await current_claims(edge)) == 4
 
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from mnemesh import types
 from mnemesh.client.answers import Items
@@ -66,6 +66,7 @@ class ItemCalls(ABC):
         ttl_s: Lifetime | None = None,
         visibility: str = DEFAULT_ITEM_VISIBILITY,
         shared: bool = False,
+        if_version: str | None = None,
     ) -> None:
         """Store a JSON object under a key, replacing any existing item.
 
@@ -73,9 +74,12 @@ class ItemCalls(ABC):
         None: all strings, []: none. `ttl_s`: seconds after the last write or read until it expires.
         `visibility`: `global` lets other agents recall it as a memory, also on other nodes.
         `shared`: the item is global and replaces colleagues' values; no read restarts its TTL.
+        `if_version`: the `version` of the item that you read, or `absent` if there was none. If
+        that no longer holds, it raises Refused with the code `version_conflict`.
         """
         draft = item_draft(namespace, key, value, index=index, ttl_s=ttl_s)
-        await self.put_items([draft], visibility=visibility, shared=shared)
+        chosen = _unless_default(visibility)
+        await self.api.put_items([draft], visibility=chosen, shared=shared, if_version=if_version)
 
     async def put_items(
         self,
@@ -89,7 +93,7 @@ class ItemCalls(ABC):
         An item may also have `index` and `ttl_s`, or come from `item_draft`. Up to 500 are sent at
         once. After an error some may be stored.
         """
-        chosen = None if isinstance(visibility, Default) else cast("Any", visibility)
+        chosen = _unless_default(visibility)
         for part in _parts(convert_each(items, "items", as_item_draft)):
             await self.api.put_items(part, visibility=chosen, shared=shared)
 
@@ -114,15 +118,18 @@ class ItemCalls(ABC):
             found += reply.items
         return found
 
-    async def delete_items(self, keys: Iterable[KeyLike], *, shared: bool = False) -> int:
+    async def delete_items(
+        self, keys: Iterable[KeyLike], *, shared: bool = False, if_version: str | None = None
+    ) -> int:
         """Delete items by namespace and key; returns how many existed.
 
         They are deleted as memories are, see `delete`. `shared` deletes the keys for colleagues
-        too, whoever put them, and cannot be undone with `recover`.
+        too, whoever put them, and cannot be undone with `recover`. `if_version` is as in
+        `put_item`, and requires a single key.
         """
         count = 0
         for part in _key_parts(keys):
-            deleted = await self.api.delete_items(part, shared=shared)
+            deleted = await self.api.delete_items(part, shared=shared, if_version=if_version)
             count += deleted.count
         return count
 
@@ -195,6 +202,10 @@ class ItemCalls(ABC):
             if len(reply.namespaces) < page["limit"]:
                 break
         return found
+
+
+def _unless_default(visibility: str) -> Any:
+    return None if isinstance(visibility, Default) else visibility
 
 
 def _page(limit: int | None, offset: int, found: int) -> dict[str, int]:

@@ -132,7 +132,7 @@ def error_body(error: MnemeshError) -> ErrorBody:
     elif isinstance(error, Conflict):
         if isinstance(error, StateConflict):
             body.status = error.status
-        elif isinstance(error, VersionConflict):
+        elif isinstance(error, VersionConflict) and error.version is not None:
             body.version = version_text(error.version)
         if error.live_id is not None:
             body.id = id_text(error.live_id)

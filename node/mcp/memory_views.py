@@ -158,7 +158,7 @@ def in_detail(memory: Mapping[str, Any], reader: str, zone: tzinfo | None) -> st
 
 
 def as_text(memory: Mapping[str, Any], reader: str, zone: tzinfo | None) -> str:
-    """A memory as text for the agent `reader`: content, date, type, tags, origin and id."""
+    """A memory as text for `reader`: content, date, type, tags, origin, version and id."""
     facts = [local_date(memory["created_at"], zone), memory["type"], *memory.get("tags", ())]
     if "claim" in memory:
         facts.insert(0, memory["claim"])
@@ -177,6 +177,8 @@ def as_text(memory: Mapping[str, Any], reader: str, zone: tzinfo | None) -> str:
         facts.append(f"conflicts with {rivals} until one memory replaces them all")
     if "characters" in memory:
         facts.append(_shortening(memory))
+    if "version" in memory and memory.get("agent") == reader and "node" not in memory:
+        facts.append(f"version {memory['version']}")  # only its author can update it
     lines = [memory["content"], f"({', '.join(facts)}; id {memory['id']})"]
     texts = [text for side in SIDES for text in memory.get(side, ())]
     for neighbour, text in zip(memory.get(NEIGHBOURS, ()), texts, strict=True):

@@ -16,6 +16,7 @@ from node.memory.clusters import Clusters
 from node.memory.delivery.local import LocalDelivery
 from node.memory.delivery.subscriptions import Subscriptions
 from node.memory.derivations import Derivations
+from node.memory.items.key_locks import KeyLocks
 from node.memory.settings import WriteSettings
 from node.memory.writing.quotas import Usages
 from node.process.fair_queue import PAUSE_FACTOR, FairQueue
@@ -49,5 +50,6 @@ class WriteContext(IndexContext):
     commits: GroupCommit[Any, Any] = field(default_factory=GroupCommit)
     long_texts: FairQueue = field(default_factory=partial(FairQueue, PAUSE_FACTOR))
     """Held while a long text is stored."""
+    item_keys: KeyLocks = field(default_factory=KeyLocks)
     usages: Usages = field(default_factory=Usages)
     """Cached quota usage of agents and projects."""

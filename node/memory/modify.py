@@ -116,8 +116,8 @@ class VersionConflict(Conflict):
 
     code = "version_conflict"
 
-    def __init__(self, version: Hlc) -> None:
-        super().__init__()
+    def __init__(self, version: Hlc | None, message: str | None = None) -> None:
+        super().__init__(message)
         self.version = version
 
 

@@ -6,12 +6,12 @@ With `shared`, a call concerns the keys of the whole project; see `storage/items
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Sized
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence, Sized
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
@@ -20,6 +20,7 @@ from node.memory.context import WriteContext
 from node.memory.forget import MAX_IDS, soft_delete
 from node.memory.items import outdated
 from node.memory.items.replacement import replace_items
+from node.memory.modify import VersionConflict
 from node.memory.writing.drafts import Draft, prepare
 from node.memory.writing.late_writes import check_written
 from node.memory.writing.remember import remember_each
@@ -52,6 +53,10 @@ TTL_SLACK_DIVISOR: Final = 100
 """A read extends the expiry to 101 % of the TTL, at most once per 1 % of it, so that most reads
 write nothing and no item expires early."""
 
+Absent: TypeAlias = Literal["absent"]
+ABSENT: Final = "absent"
+"""The version of a key that has no item."""
+
 Key: TypeAlias = tuple[tuple[str, ...], str]
 """The namespace, as a path of labels, and the key within it."""
 
@@ -66,6 +71,32 @@ class NewItem(msgspec.Struct, frozen=True):
     value: str
     index: tuple[str, ...] | None = None
     ttl_s: float | None = None
+
+
+@asynccontextmanager
+async def writing(
+    context: WriteContext,
+    agent: AgentProfile,
+    keys: Sequence[Key],
+    if_version: Hlc | Absent | None,
+    *,
+    shared: bool,
+) -> AsyncIterator[None]:
+    """Surrounds a put or a deletion. Raises VersionConflict unless the one key has `if_version`.
+
+    A shared key has the newest version that has reached this node.
+    """
+    if if_version is not None and len(keys) != 1:
+        raise InvalidInput("if_version requires exactly one item")
+    names = {(agent.project_id, agent.user_id, key) for key in keys}
+    async with context.item_keys.take(names, exclusive=if_version is not None):
+        if if_version is not None:
+            found = await _values(context, _reader(context, agent, shared), map(_stored_key, keys))
+            if not found and if_version != ABSENT:
+                raise VersionConflict(None, "the key has no item; it was deleted or has expired")
+            if found and if_version != found[0].memory.hlc:
+                raise VersionConflict(found[0].memory.hlc, "the item has changed since it was read")
+        yield
 
 
 async def put(

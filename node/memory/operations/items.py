@@ -30,7 +30,7 @@ from node.api.operation import Call, operation
 from node.api.results import Count, JsonObject, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.items import store
-from node.memory.items.store import MAX_KEYS, Key, NewItem
+from node.memory.items.store import ABSENT, MAX_KEYS, Absent, Key, NewItem
 from node.search.query import MAX_QUERY_CHARACTERS
 from node.validation import field_error, not_allowed
 from storage.errors import InvalidInput
@@ -43,7 +43,7 @@ from storage.items.values import (
     namespace_labels,
     value_text,
 )
-from storage.model import EPOCH, Visibility, id_text, iso_time
+from storage.model import EPOCH, Hlc, Visibility, id_text, iso_time, version_text
 from storage.rows.memory.items import FoundItem
 
 MICROSECOND: Final = timedelta(microseconds=1)
@@ -65,6 +65,14 @@ def _read_filter(wanted: dict[str, Any]) -> str:
         raise field_error(str(error).removeprefix("filter ")) from None
 
 
+def _read_version(text: str) -> Hlc | Absent:
+    return ABSENT if text == ABSENT else int(text, 16)
+
+
+ItemVersion: TypeAlias = Annotated[
+    Hlc | Absent,
+    converted(Annotated[str, Field(pattern=f"^([0-9a-f]{{16}}|{ABSENT})$")], _read_version),
+]
 ItemFilter: TypeAlias = Annotated[str, converted(FilterObject, _read_filter)]
 Label: TypeAlias = Annotated[
     str, Field(min_length=1, max_length=MAX_NAMESPACE), described(pattern="^[^.\x00]+$")
@@ -107,7 +115,8 @@ class PutItemsInput(Input):
     """Items to put. With the visibility `global` other agents recall them, too.
 
     `shared` items are global, and replace what colleagues have put under their keys. Others are
-    private by default.
+    private by default. With `if_version`, a single item is put only if its key still has that
+    `version`, or for `absent` has no item.
     """
 
     items: Annotated[list[ItemInput], Field(min_length=1, max_length=MAX_KEYS)]
@@ -116,13 +125,15 @@ class PutItemsInput(Input):
     agent_id: Name | None = None
     user_id: User = None
     general: General = False  # it has no user on purpose; needed once the agent serves users
+    if_version: ItemVersion | None = None
 
 
 @dataclass(slots=True, kw_only=True)
 class DeleteItemsInput(Input):
     """Items by namespace and key; with `shared`, those of colleagues too.
 
-    A `namespace` also deletes all of the agent's own items in it and below it.
+    A `namespace` also deletes all of the agent's own items in it and below it. With `if_version`,
+    a single item is deleted only if it still has that `version`.
     """
 
     keys: Annotated[list[KeyInput], Field(max_length=MAX_KEYS)]
@@ -130,6 +141,7 @@ class DeleteItemsInput(Input):
     agent_id: Name | None = None
     user_id: User = None
     namespace: Labels = ()  # type: ignore[assignment]
+    if_version: ItemVersion | None = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -194,6 +206,7 @@ class Item(Result):
     updated_us: int  # `updated_at` in microseconds since 1970
     expires_at: Time | None  # null if it never expires
     score: float | None  # its cosine to the query of a search
+    version: str  # for the `if_version` of a put or a deletion
 
 
 class ItemList(Result):
@@ -222,6 +235,7 @@ def _count(call: Call, given: Input, count: int) -> Count:
     counted=True,
     reach="within",
     idempotent=True,
+    idempotent_without="if_version",  # a second attempt would conflict with the first
 )
 async def put_items(call: Call, given: PutItemsInput) -> int:
     """Store JSON objects under keys, replacing existing ones."""
@@ -239,15 +253,18 @@ async def put_items(call: Call, given: PutItemsInput) -> int:
         )
         for each in given.items
     ]
-    return await store.put(
-        call.services.writing,
-        agent,
-        drafts,
-        visibility=given.visibility or Visibility.PRIVATE,
-        shared=given.shared,
-        actor=call.credential.actor,
-        seen=call.seen,
-    )
+    context = call.services.writing
+    keys = [draft.key for draft in drafts]
+    async with store.writing(context, agent, keys, given.if_version, shared=given.shared):
+        return await store.put(
+            context,
+            agent,
+            drafts,
+            visibility=given.visibility or Visibility.PRIVATE,
+            shared=given.shared,
+            actor=call.credential.actor,
+            seen=call.seen,
+        )
 
 
 def _item_list(call: Call, given: Input, found: list[FoundItem]) -> ItemList:
@@ -265,6 +282,7 @@ def _item_list(call: Call, given: Input, found: list[FoundItem]) -> ItemList:
                 updated_us=(each.memory.updated_at - EPOCH) // MICROSECOND,
                 expires_at=iso_time(each.memory.expires_at),
                 score=each.score,
+                version=version_text(each.memory.hlc),
             )
             for each in found
         ]
@@ -301,6 +319,7 @@ async def get_items(call: Call, given: GetItemsInput) -> list[FoundItem]:
     counted=True,
     reach="within",
     idempotent=True,
+    idempotent_without="if_version",
 )
 async def delete_items(call: Call, given: DeleteItemsInput) -> int:
     """Delete items by key, or a whole namespace; returns how many existed."""
@@ -308,9 +327,13 @@ async def delete_items(call: Call, given: DeleteItemsInput) -> int:
     agent = call.agent(given.agent_id)
     actor = call.credential.actor
     count = 0
-    if keys := list(dict.fromkeys(each.place for each in given.keys)):
-        delete = store.delete_shared if given.shared else store.delete
-        count += await delete(context, agent, keys, actor=actor)
+    if given.if_version is not None and given.namespace:
+        raise InvalidInput("if_version and namespace cannot be combined")
+    keys = list(dict.fromkeys(each.place for each in given.keys))
+    async with store.writing(context, agent, keys, given.if_version, shared=given.shared):
+        if keys:
+            delete = store.delete_shared if given.shared else store.delete
+            count += await delete(context, agent, keys, actor=actor)
     if given.namespace:
         count += await store.clear(context, agent, given.namespace, actor=actor)
     return count

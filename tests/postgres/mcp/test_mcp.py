@@ -153,6 +153,7 @@ async def test_the_arguments_of_the_schemas_are_accepted(edge: Edge) -> None:
         "everywhere": True,
         "only_new": True,
         "scrub": True,
+        "if_version": "",
         "filters": {"who": "eve"},
     }
     claim = {"entity": "the harbour", "aspect": "trade", "claim_key": "goods", "value": "salt"}

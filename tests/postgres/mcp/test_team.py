@@ -130,8 +130,9 @@ async def test_every_memory_names_its_author_and_its_session(edge: Edge) -> None
     ):
         text = await tool_text(edge, name, given, place=BUYER)
         assert f", turn, from scout, session run-1; id {turn['id']})" in text, name
+    version = (await tool(edge, "get_memory", {"id": own}, place=BUYER))["version"]
     assert (await tool_text(edge, "get_memory", {"id": own}, place=BUYER)).endswith(
-        f", fact; id {own})"
+        f", fact, version {version}; id {own})"
     )
 
 
@@ -264,3 +265,16 @@ async def test_an_entry_of_a_context_is_corrected_by_the_id_that_it_shows(
         context = await said("context", query="When does Lumo deliver the cells?")
         assert "in May" in context
         assert "two weeks" not in context
+
+
+async def test_an_edit_of_a_version_that_has_changed_is_refused(edge: Edge) -> None:
+    note = {"id": (await tool(edge, "remember", {"content": "Checklist: tag"}))["id"]}
+    reads = {"get_memory": note, "recall": {"query": "checklist"}, "list_memories": {}}
+    shown = [await tool_text(edge, name, given) for name, given in reads.items()]
+    (version,) = {text.partition(", version ")[2].partition(";")[0] for text in shown}
+    first, second = [
+        await tool(edge, "update_memory", note | {"content": text, "if_version": version})
+        for text in ("Checklist: tag, sign", "Checklist: tag, warm")
+    ]
+    assert (second["code"], second["version"]) == ("version_conflict", first["version"])
+    assert (await tool(edge, "get_memory", note))["content"] == "Checklist: tag, sign"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import AsyncExitStack
+from functools import partial
 
 import pytest
 import trio
@@ -278,3 +279,46 @@ async def test_http_has_the_same_option(edge):
     assert (await call("namespaces", "bob"))["namespaces"] == [["team"]]
     assert await call("delete", "bob", keys=[key]) == {"count": 1}
     assert (await call("search", "ann"))["items"] == []
+
+
+@pytest.mark.parametrize("shared", [True, False])
+async def test_concurrent_edits_that_state_their_version_are_all_kept(join, shared):
+    async def append(client, step):
+        while True:
+            item = await client.get_item(FINDINGS, "plan", shared=shared)
+            steps, version = (item.value["steps"], item.version) if item else ([], "absent")
+            try:
+                value = {"steps": [*steps, step]}
+                return await client.put_item(
+                    FINDINGS, "plan", value, shared=shared, if_version=version
+                )
+            except Refused as error:
+                if error.code != "version_conflict":
+                    raise
+
+    async with AsyncExitStack() as clients:
+        ann = await join(clients, "ann")
+        other = await join(clients, "bob") if shared else ann
+        async with trio.open_nursery() as edits:
+            for step, each in enumerate([ann, other] * 3):
+                edits.start_soon(append, each.client, step)
+        item = await ann.client.get_item(FINDINGS, "plan", shared=shared)
+        assert sorted(item.value["steps"]) == [*range(6)]
+
+
+async def test_a_stale_version_neither_deletes_an_item_nor_brings_one_back(join):
+    async with AsyncExitStack() as clients:
+        ann, bob = await join(clients, "ann"), await join(clients, "bob")
+        delete = partial(ann.client.delete_items, [(FINDINGS, "toll")], shared=True)
+        versions = []
+        for each in (ann, bob):
+            await each.put({"toll": len(versions)})
+            versions.append((await ann.client.get_item(FINDINGS, "toll", shared=True)).version)
+        with pytest.raises(Refused, match="has changed"):
+            await delete(if_version=versions[0])
+        assert await delete(if_version=versions[1]) == 1
+        with pytest.raises(Refused, match="has no item"):
+            await bob.put({"toll": 2}, if_version=versions[1])
+        with pytest.raises(Refused, match="exactly one item"):
+            await ann.client.delete_items([("a", "b"), ("a", "c")], if_version="absent")
+        assert await bob.get() is None

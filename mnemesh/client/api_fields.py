@@ -22,6 +22,7 @@ from mnemesh.client.readable import id_text
 from mnemesh.client.recall_filters import FiltersLike, as_filters
 from mnemesh.client.requests import checked_input
 from mnemesh.client.values import Default, ItemDraft, MemoryDraft, RecallFilters
+from mnemesh.local_days import LOCAL, in_callers_zone
 
 _TIMES: Final = {
     "created_ms": "created_at",
@@ -38,8 +39,10 @@ _CONVERTED: Final = frozenset((*_TIMES, "ttl_ms", "metadata", "value", "others")
 
 def input_json(operation: str, fields: Mapping[str, Any]) -> bytes:
     """The fields that are not None, as one object. Raises InvalidArgument."""
+    if type(fields.get("filters")) is RecallFilters:
+        fields = {**fields, "filters": _json_fields(fields["filters"])}
     given = {}
-    for name, value in fields.items():
+    for name, value in in_callers_zone(fields, LOCAL).items():
         if type(value) in _SENT_AS_IS:
             given[name] = value
         elif value is not None:
@@ -115,10 +118,6 @@ def _json_object(text: str) -> dict[str, Any] | str:
         return text
 
 
-def _filters(given: Any) -> Any:
-    return _json_fields(given) if isinstance(given, RecallFilters) else given
-
-
 def _memories(given: Any) -> Any:
     """The drafts of a batch are checked and encoded together, which is several times faster."""
     if isinstance(given, str | bytes | Mapping) or not isinstance(given, Iterable):
@@ -186,7 +185,6 @@ def _for_each(convert: Callable[[Any], Any]) -> Callable[[Any], Any]:
 
 
 _BY_NAME: Final[dict[str, Callable[[Any], Any]]] = {
-    "filters": _filters,
     "id": _id,
     "memory_id": _id,
     "ids": _for_each(_id),

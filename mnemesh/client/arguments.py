@@ -6,6 +6,7 @@ import json
 import math
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set, ValuesView
+from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta
 from enum import Enum
 from numbers import Integral, Real
@@ -17,9 +18,10 @@ from mnemesh.client.chat import plain_messages, prompt_text
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.records import Record
 from mnemesh.client.values import ChatMessage
+from mnemesh.local_days import LOCAL, read_iso, with_zone
 
 Moment: TypeAlias = datetime | date | str
-"""An aware datetime, a date (in UTC), or either as ISO 8601 text."""
+"""A datetime, a date, or either as ISO 8601 text; local unless it has a time zone."""
 Lifetime: TypeAlias = float | timedelta
 """A number of seconds, or a timedelta."""
 T = TypeVar("T")
@@ -84,29 +86,27 @@ def query_text(given: object) -> str:
         raise InvalidArgument(f"query {error}") from None
 
 
-def milliseconds(
-    given: Moment | None, name: str = "created_at", *, day_at: time = time.min
-) -> int | None:
-    """A time as Unix milliseconds; `name` is the field named in the error.
+def read_moment(given: Moment, name: str) -> date:
+    """A date or a datetime; `name` is the field named in the error."""
+    with suppress(ValueError):
+        found = read_iso(given) if isinstance(given, str) else given
+        if isinstance(found, date):
+            return found
+    raise InvalidArgument(f"{name}: expected a datetime, a date or an ISO 8601 string")
 
-    A date stands for the time `day_at` of that day in UTC.
-    """
+
+def has_zone(moment: date) -> bool:
+    return isinstance(moment, datetime) and moment.utcoffset() is not None
+
+
+def milliseconds(given: Moment | None, name: str = "created_at") -> int | None:
+    """The value of the field `name` as Unix milliseconds."""
     if given is None:
         return None
-    if isinstance(given, str):
-        try:
-            given = (date if len(given) == len("2026-08-01") else datetime).fromisoformat(given)
-        except ValueError:
-            raise InvalidArgument(
-                f"{name}: expected a datetime, a date or an ISO 8601 string"
-            ) from None
-    if not isinstance(given, date):
-        raise InvalidArgument(f"{name}: expected a datetime, a date or an ISO 8601 string")
-    if not isinstance(given, datetime):
-        given = datetime.combine(given, day_at, UTC)
-    if given.tzinfo is None:
-        raise InvalidArgument(f"{name}: the time must include a time zone")
-    return (given - _EPOCH) // timedelta(milliseconds=1)
+    moment = read_moment(with_zone(given, name, LOCAL), name)
+    if not isinstance(moment, datetime) or not has_zone(moment):
+        raise InvalidArgument(f"{name}: expected a time from 1970 to 8999")
+    return (moment - _EPOCH) // timedelta(milliseconds=1)
 
 
 def time_text(since_1970_ms: int) -> str:
@@ -119,18 +119,25 @@ def time_text(since_1970_ms: int) -> str:
         ) from None
 
 
-def moment_text(given: Moment | None, name: str, *, day_at: time = time.min) -> str | None:
-    """A time as ISO 8601 text; the arguments are those of `milliseconds`."""
-    since_1970_ms = milliseconds(given, name, day_at=day_at)
-    return None if since_1970_ms is None else time_text(since_1970_ms)
+def moment_text(given: Moment | None, name: str, *, day_at: time | None = None) -> str | None:
+    """A time as ISO 8601 text; a date gets the time `day_at`, if that is given.
+
+    One without a zone gets it when the call is sent, since the call's `now` may name one.
+    """
+    if given is None:
+        return None
+    moment = read_moment(given, name)
+    if isinstance(moment, datetime):
+        return moment.isoformat(timespec="milliseconds")
+    return moment_text(datetime.combine(moment, day_at), name) if day_at else moment.isoformat()
 
 
 def local_time(given: datetime | str | None) -> str | None:
     """The `now` of a recall as text, with the name of its time zone if it has one."""
     if given is None or isinstance(given, str):
         return given
-    if not isinstance(given, datetime) or given.tzinfo is None:
-        raise InvalidArgument("now: expected a timezone-aware datetime or a time zone name")
+    if not isinstance(given, datetime):
+        raise InvalidArgument("now: expected a datetime or a time zone name")
     zone = getattr(given.tzinfo, "key", None)
     return given.isoformat() + (f"[{zone}]" if zone else "")
 

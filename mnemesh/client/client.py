@@ -31,7 +31,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from datetime import datetime, time
+from datetime import datetime
 from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, cast, overload
@@ -473,7 +473,7 @@ class Client(ItemCalls, SessionCalls):
         """
         conditions = filter_fields(filters)
         if as_of is not None:
-            conditions["as_of"] = moment_text(as_of, "as_of", day_at=time.max)
+            conditions["as_of"] = moment_text(as_of, "as_of")
         if deadline_ms is not None:
             in_range(deadline_ms, "deadline_ms", 1, 60_000)
         fields = {
@@ -579,7 +579,7 @@ class Client(ItemCalls, SessionCalls):
     ) -> Deleted:
         """Soft-delete memories; `recover` can restore them within `retention.soft_deleted_ttl`.
 
-        Peers delete their copies at once.
+        Peers delete their copies at once. What the memories had replaced is current again.
         """
         fields = {"ids": _all_ids(memory_ids), "reason": reason, "user_id": self._named(user_id)}
         done: Deleted = await self._invoke("delete", Deleted, fields)
@@ -597,7 +597,11 @@ class Client(ItemCalls, SessionCalls):
         reason: str | None = None,
         user_id: str | None = None,
     ) -> Forgotten:
-        """Delete memories permanently, on this node and on every peer."""
+        """Delete memories permanently, on this node and on every peer.
+
+        A user's memory takes its earlier versions along. If a memory has no user, what it has
+        replaced is current again.
+        """
         fields = {"ids": _all_ids(memory_ids), "reason": reason, "user_id": self._named(user_id)}
         done: Forgotten = await self._invoke("forget", Forgotten, fields)
         return done

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sized
-from datetime import time
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -13,8 +12,11 @@ from mnemesh.client.arguments import (
     Moment,
     as_tuple,
     check_number,
+    has_zone,
     json_text,
     milliseconds,
+    moment_text,
+    read_moment,
     wrong_type,
 )
 from mnemesh.client.exceptions import InvalidArgument
@@ -43,8 +45,8 @@ def filters(
     """Conditions for the hits of a recall; all must hold. See RecallFilters for their meaning.
 
     `agent`, `project`, `kind`, `type`, `tags` and `who` take a text or several, `metadata` an
-    object such as `{"status": "open", "year": {"$gte": 2024}}`. Raises InvalidArgument for an
-    unknown filter and a time without a time zone.
+    object such as `{"status": "open", "year": {"$gte": 2024}}`. A date, or a time without a zone,
+    is local, or in the zone of the call's `now`. Raises InvalidArgument for an unknown filter.
     """
     # kind: `cell`, a memory as stored; `l1`, a summary of similar memories; `l2`, a summary of
     # similar `l1`; `beacon`, an `l2` that was unchanged for a day
@@ -58,11 +60,15 @@ def filters(
     named: dict[str, Any] = {
         name: as_tuple(given.pop(name), name) for name in _LISTS if name in given
     }
+    for name, moment in (("since", since), ("until", until), ("as_of", as_of)):
+        if moment is None:
+            continue
+        if has_zone(read_moment(moment, name)):
+            named[f"{name}_ms"] = milliseconds(moment, name)
+        else:
+            given[name] = moment_text(moment, name)
     return RecallFilters(
         **named,
-        since_ms=milliseconds(since, "since"),
-        until_ms=milliseconds(until, "until"),
-        as_of_ms=milliseconds(as_of, "as_of", day_at=time.max),
         importance_min=importance_min,
         pinned=pinned,
         visibility=visibility,

@@ -83,7 +83,7 @@ class RecallFilters(Value, frozen=True):
     sequence: str | None = None  # as in the draft
     metadata: str | None = None  # values, or `$eq $ne $gt $gte $lt $lte`, by key; JSON text
     as_of_ms: int | None = None  # true at that time, even if superseded later
-    # filters without a field above, by their names in the HTTP API
+    # filters without a field above, and times without a zone, by their names in the HTTP API
     others: tuple[tuple[str, Any], ...] = ()
 
 

@@ -6,8 +6,9 @@ import binascii
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 from inspect import cleandoc
 from typing import Annotated, Any, ClassVar, Final, TypeAlias, cast
 from zoneinfo import ZoneInfo
@@ -29,6 +30,7 @@ from pydantic import (
 from pydantic_core import CoreSchema
 from pydantic_core.core_schema import no_info_after_validator_function
 
+from mnemesh.local_days import in_callers_zone
 from node.memory.writing.drafts import MAX_LABEL, MAX_TAG
 from node.validation import expected, field_error, one_of, printable_name, validation_message
 from storage.content import UNPRINTABLE
@@ -183,6 +185,18 @@ def read_now(value: object) -> datetime | None:
     if moment.tzinfo is None or not EARLIEST <= moment <= LATEST:
         raise wrong
     return moment
+
+
+def stated_now(value: object) -> datetime | None:
+    """The time in NOW_HEADER or in a `now`; None if there is no valid one.
+
+    If the name of its zone is unknown here, its offset counts.
+    """
+    with suppress(ValueError):
+        return read_now(value)
+    if isinstance(value, str) and "[" in value:
+        return stated_now(value.partition("[")[0])
+    return None
 
 
 def int_if_integral(value: object) -> object:
@@ -347,7 +361,9 @@ def cursor_time(micros: int) -> datetime:
 
 _Moment: TypeAlias = Annotated[datetime, described(pattern=r"^(19[7-9]|[2-8]\d\d)\d-")]
 Timestamp: TypeAlias = Annotated[_Moment | None, BeforeValidator(_read_day)]
-"""ISO 8601 text with a time zone, or a date for the start of that day in UTC; aware, in UTC."""
+"""ISO 8601 text with a time zone, or a date for the start of that day in UTC; aware, in UTC.
+
+`parse` first applies the zone of a caller that has stated one."""
 Day: TypeAlias = Timestamp
 AsOf: TypeAlias = Annotated[_Moment | None, BeforeValidator(_read_as_of)]
 """As `Timestamp`, but a date includes the whole day."""
@@ -548,8 +564,15 @@ def _refuse_constant(name: str) -> object:
     raise ValueError(name)
 
 
-def parse[I: Input](kind: type[I], data: Mapping[str, Any], *, noun: str = "field") -> I:
-    """Validate `data`; an unknown name is reported as "unknown {noun}". Raises InvalidInput."""
+def parse[I: Input](
+    kind: type[I], data: Mapping[str, Any], *, noun: str = "field", zone: tzinfo | None = None
+) -> I:
+    """Validate `data`; an unknown name is reported as "unknown {noun}". Raises InvalidInput.
+
+    `zone` is the caller's, if it has stated one outside the data.
+    """
+    if zone is not None or "now" in data:
+        data = in_callers_zone(data, zone)
     text: str | None = None
     try:
         found: I = adapter(kind).validate_python(data)

@@ -25,6 +25,7 @@ from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
 from mnemesh.client.repeatable import TIME_HEADER
+from mnemesh.local_days import NOW_HEADER
 from node.a2a.routes import a2a_routes
 from node.access.authority import Authority
 from node.access.refusals import AccessDenied
@@ -57,6 +58,7 @@ occurrence."""
 CORS_HEADERS: Final = (
     *("Authorization", "Content-Type", "If-Match", "If-None-Match", "Last-Event-ID"),
     "A2A-Version",
+    NOW_HEADER,
     TIME_HEADER,
     *("Mcp-Protocol-Version", "Mcp-Session-Id", "Mcp-Method", "Mcp-Name"),
 )

@@ -13,7 +13,7 @@ from mnemesh.generated.filters import FILTERS
 from node.cli.calls import value_of
 from node.cli.command_group import NumberRange, combined
 from node.cli.command_help import FilterOption
-from node.cli.times import utc_time
+from node.cli.times import age_or_time
 
 
 def read_metadata(
@@ -61,12 +61,14 @@ metadata_option: Final = click.option(
     help="Metadata as KEY=VALUE or a JSON object; repeatable.",
 )
 
-_TIME_FORMS: Final = "TIME is 7d, 12h or 30m (ago), 2026-08-01 or 2026-08-01T12:00:00Z."
+_TIME_FORMS: Final = (
+    "TIME is 7d, 12h or 30m (ago), 2026-08-01 or 2026-08-01T12:00; local unless it has a zone."
+)
 AS_OF: Final[str | None] = value_of(
     "as_of",
     click.option(
         "--as-of",
-        callback=utc_time,
+        callback=age_or_time,
         metavar="TIME",
         help=f"Show what was true at this time. {_TIME_FORMS}",
     ),
@@ -90,7 +92,7 @@ def _option(name: str) -> Any:
             return option(*flags, **values, **repeatable)
         case "time":
             meaning = f"{declared.meaning} {_TIME_FORMS}"
-            return option(*flags, callback=utc_time, metavar="TIME", help=meaning)
+            return option(*flags, callback=age_or_time, metavar="TIME", help=meaning)
         case "number":
             return option(*flags, type=NumberRange(*declared.bounds), metavar="NUMBER")
         case "flag":

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 import threading
-from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -15,12 +14,14 @@ import httpx
 from mnemesh.assistants.repository import off_marker, repository
 from mnemesh.client.exceptions import ClientError
 from mnemesh.lease import Lease
+from mnemesh.local_days import NOW_HEADER
 from node.cli.command_group import UNREACHABLE, Failure, find_workspace, node_options
 from node.cli.command_help import Command
 from node.cli.failover import REPEATABLE
 from node.cli.node_api import Node, error_text, open_node, read_json
+from node.cli.times import local_now
 from node.cli.user_options import read_user_id
-from node.mcp.catalog import HEADERS, NOW_HEADER, REPOSITORY_HEADER, TOOLS
+from node.mcp.catalog import HEADERS, REPOSITORY_HEADER, TOOLS
 from node.mcp.host_config import HOSTS
 from node.mcp.stdio_server import NoNode, serve
 from storage.errors import MnemeshError
@@ -133,8 +134,8 @@ class NodeLink:
 
     def _send(self, node: Node, request: dict[str, Any]) -> httpx.Response:
         is_tool = request.get("method") == "tools/call"
-        may_repeat = not is_tool or request.get("params", {}).get("name") in REPEATABLE_TOOLS
-        headers = {**HEADERS, NOW_HEADER: datetime.now().astimezone().isoformat()}
+        may_repeat = not is_tool or _is_repeatable(request.get("params", {}))
+        headers = {**HEADERS, NOW_HEADER: local_now()}
         if self._is_limited:
             headers[REPOSITORY_HEADER] = quote(repository(str(self._folder), keep=True))
         return node.request(
@@ -144,6 +145,12 @@ class NodeLink:
             headers=headers,
             extensions={REPEATABLE: may_repeat},
         )
+
+
+def _is_repeatable(call: dict[str, Any]) -> bool:
+    """The second attempt of an edit that states a version would conflict with the first."""
+    states_version = (call.get("arguments") or {}).get("if_version")
+    return call.get("name") in REPEATABLE_TOOLS and not states_version
 
 
 @click.command("mcp", cls=Command)

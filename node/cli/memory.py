@@ -26,7 +26,7 @@ from node.cli.terminal import (
     safe,
     table,
 )
-from node.cli.times import utc_time
+from node.cli.times import age_or_time
 from node.cli.user_options import all_users_option, general_option, no_general_option, user_option
 from node.text_files import TextError, decode
 
@@ -63,7 +63,7 @@ _VERSION: Final = re.compile("[0-9a-f]{16}")
 @click.option("--scope", metavar="LABEL", help="A label to filter by.")
 @click.option(
     "--at",
-    callback=utc_time,
+    callback=age_or_time,
     metavar="TIME",
     help="When it became true: 7d (ago), 2026-08-01 or 2026-08-01T12:00:00Z; default: now.",
 )

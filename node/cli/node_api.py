@@ -25,6 +25,7 @@ import httpx
 from mnemesh.assistants.http import loopback_url
 from mnemesh.generated.operations import BlockingApi
 from mnemesh.generated.routes import ROUTES
+from mnemesh.local_days import LOCAL, in_callers_zone
 from mnemesh.versions import restart_notice, upgrade_notice
 from node.cli.command_group import (
     ERASURE_UNREACHABLE,
@@ -535,11 +536,15 @@ def _trust(urls: Iterable[str], certificate: str | None) -> ssl.SSLContext:
 
 
 def _sent_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields that are set; a request that acts as an agent also names the command's user."""
+    """The fields that are set, with a zone for each time.
+
+    A request that acts as an agent also names the command's user.
+    """
     chosen = dict(user_fields()) if "agent_id" in fields else {}
     if "general" not in fields:
         chosen.pop("general", None)
-    return {name: value for name, value in {**fields, **chosen}.items() if value is not None}
+    sent = in_callers_zone({**fields, **chosen}, LOCAL)
+    return {name: value for name, value in sent.items() if value is not None}
 
 
 def http_request(operation: str, fields: Mapping[str, Any]) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from node.cli.calls import Answer, calls_long, option
 from node.cli.command_group import CommandGroup, Failure, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import print_json, print_pairs, safe, table
-from node.cli.times import utc_time
+from node.cli.times import age_or_time
 
 
 @click.group(cls=CommandGroup)
@@ -109,7 +109,7 @@ def run(node: Node, trust_clock: bool, as_json: bool) -> None:
     Api.retention_recover,
     since=option(
         "--since",
-        callback=utc_time,
+        callback=age_or_time,
         metavar="TIME",
         help="Only what was deleted since TIME: 2h (ago), 2026-08-01 or 2026-08-01T12:00:00Z.",
     ),

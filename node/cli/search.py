@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from datetime import datetime
 from typing import Any, Final, Literal, cast
 
 import click
@@ -17,6 +16,7 @@ from node.cli.highlight import excerpt, highlighted, word_pattern
 from node.cli.members import labels
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import created, print_json, print_lines, safe, table, writer
+from node.cli.times import local_now
 from node.cli.user_options import all_users_option, no_general_option
 from node.search.degraded import warnings
 
@@ -117,7 +117,7 @@ def recall(
     """
     wanted = given_filters(filters)
     if now is None and "as_of" not in wanted:
-        now = datetime.now().astimezone().isoformat()
+        now = local_now()
     answer = node.call(
         Api.recall,
         query=query,

@@ -16,6 +16,7 @@ from node.cli.command_help import Command
 from node.cli.filter_options import AS_OF, given_filters, hit_filter_options
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import age, memory_count, one_line, print_json, print_pairs, safe, table
+from node.cli.times import local_now
 from node.cli.user_options import GENERAL_HELP, general_option
 from node.sessions.outcome_text import outcome_text
 
@@ -61,7 +62,7 @@ def context(
       mnemesh context "when do we deploy?" --source-type file --since 30d
     """
     wanted = given_filters(filters | {"agent": by})
-    now = None if "as_of" in wanted else datetime.now().astimezone().isoformat()
+    now = None if "as_of" in wanted else local_now()
     answer = node.call(
         Api.context,
         query=query,

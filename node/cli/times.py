@@ -1,46 +1,49 @@
-"""Times on the command line: `7d` for an age or a duration, dates, and ISO 8601 with a zone."""
+"""Times on the command line: `7d` for an age or a duration, dates, and ISO 8601.
+
+A date or a time without a zone gets the local one when the request is sent.
+"""
 
 from __future__ import annotations
 
+import os
 import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
+from zoneinfo import ZoneInfo
 
 import click
 
+from mnemesh.local_days import read_iso
 from storage.identity.clock import is_future
 
 _AGE: Final = re.compile(r"(\d{1,6})([smhdy])")
-_DATE: Final = re.compile(r"\d{4}-\d{2}-\d{2}")
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "y": 86_400 * 365}
 YEAR_S: Final = _SECONDS["y"]
 
 
-def utc_time(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
-    """Click callback: an age or a time as ISO 8601 in UTC, or a date. Raises BadParameter."""
+def age_or_time(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
+    """Click callback: an age, a date or a time as ISO 8601. Raises BadParameter."""
     if text is None:
         return None
-    age = _AGE.fullmatch(text)
     with suppress(ValueError, OverflowError):
-        if age is not None:
-            time = datetime.now(UTC) - timedelta(seconds=int(age[1]) * _SECONDS[age[2]])
-        else:
-            time = datetime.fromisoformat(text)
-        if _DATE.fullmatch(text):
-            return text
-        if time.tzinfo is not None:
-            return time.astimezone(UTC).isoformat()
+        if age := _AGE.fullmatch(text):
+            seconds = int(age[1]) * _SECONDS[age[2]]
+            return (datetime.now(UTC) - timedelta(seconds=seconds)).isoformat()
+        time = read_iso(text)
+        if isinstance(time, datetime) and time.tzinfo:
+            time = time.astimezone(UTC)
+        return time.isoformat()
     raise click.BadParameter(
         f"{text!r} is not a time: expected 7d, 12h or 30m for an age, a date such as 2026-08-01, "
-        "or ISO 8601 with a time zone such as 2026-08-01T12:00:00Z",
+        "or ISO 8601 such as 2026-08-01T12:00 or 2026-08-01T12:00:00Z",
         context,
         option,
     )
 
 
 def day(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
-    """Click callback: validate a date, or a time with its zone. Raises BadParameter."""
+    """Click callback: validate a date or a time. Raises BadParameter."""
     if text is not None:
         _read_day(context, option, text)
     return text
@@ -54,20 +57,28 @@ def past_day(context: click.Context, option: click.Parameter, text: str | None) 
 
 
 def _read_day(context: click.Context, option: click.Parameter, text: str) -> datetime:
-    try:
-        time = datetime.fromisoformat(text)
-    except ValueError:
-        time = None
-    if time is not None and _DATE.fullmatch(text):
-        time = time.replace(tzinfo=UTC)
-    if time is None or time.tzinfo is None:
-        raise click.BadParameter(
-            f"{text!r} is not a date: expected a date such as 2026-11-30, or a time with a time "
-            "zone such as 2026-11-30T12:00:00Z",
-            context,
-            option,
-        )
-    return time
+    with suppress(ValueError, OverflowError):
+        time = read_iso(text)
+        if isinstance(time, datetime):
+            return time if time.tzinfo else time.astimezone()
+        return datetime(time.year, time.month, time.day, tzinfo=UTC)
+    raise click.BadParameter(
+        f"{text!r} is not a date: expected a date such as 2026-11-30, or a time such as "
+        "2026-11-30T12:00",
+        context,
+        option,
+    )
+
+
+def local_now() -> str:
+    """The local time as a `now`. It names the zone if possible, since the offset changes."""
+    now = datetime.now().astimezone()
+    setting = os.environ.get("TZ", "/etc/localtime").removeprefix(":")
+    name = os.path.realpath(setting).rpartition("/zoneinfo/")[2] if setting[:1] == "/" else setting
+    with suppress(ValueError, KeyError, OSError):  # KeyError: an unknown zone
+        if now.astimezone(ZoneInfo(name)).utcoffset() == now.utcoffset():
+            return f"{now.isoformat()}[{name}]"
+    return now.isoformat()
 
 
 def up_to_a_year(context: click.Context, option: click.Parameter, text: str | None) -> int | None:

@@ -12,6 +12,7 @@ import re
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
+from datetime import tzinfo
 from typing import Any, Final
 
 from starlette.requests import ClientDisconnect, Request
@@ -19,11 +20,12 @@ from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
 from mnemesh.client.repeatable import TIME_HEADER
+from mnemesh.local_days import NOW_HEADER
 from node.access.authority import NO_CREDENTIAL, OPEN, SCRAPER, Authority, Credential
 from node.access.refusals import TooManyConnections, Unauthenticated
 from node.admin.operations.status import metrics
 from node.api import inputs, problems
-from node.api.inputs import Nothing, parse, parse_json, parse_query
+from node.api.inputs import Nothing, parse, parse_json, parse_query, stated_now
 from node.api.operation import Call
 from node.api.problems import BodyTooLarge, BodyTooSlow, WrongMediaType
 from node.api.results import encode
@@ -218,7 +220,16 @@ def _input(route: ServedRoute, request: Request, raw: bytes) -> Any:
         if name in data:
             raise InvalidInput(f"unknown {noun}: {name}")
         data[name] = value
-    return parse(route.fields, data, noun=noun)
+    return parse(route.fields, data, noun=noun, zone=_zone(request))
+
+
+def _zone(request: Request) -> tzinfo | None:
+    """The caller's time zone, if it has stated one. Raises InvalidInput."""
+    if (stated := request.headers.get(NOW_HEADER)) is None:
+        return None
+    if (now := stated_now(stated)) is None:
+        raise InvalidInput(f"{NOW_HEADER} must be a time zone or a time with its offset")
+    return now.tzinfo
 
 
 def has_body(request: Request) -> bool:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from node.importing.parsers.piece import SourceFile
-from node.importing.parsers.times import AmbiguousDate, Times
+from node.importing.parsers.times import AmbiguousDate, Times, moment_of
 from storage.model import EPOCH, MAX_AHEAD
 from storage.text.languages import LANGUAGES, fold
 
@@ -86,20 +86,16 @@ def orders_in_folder(folder: Path) -> set[str]:
 def time_of_note(written: str, file: SourceFile, survey: Callable[[], set[str]]) -> datetime | None:
     """The time for a date from `date_in_path`; None, with a note, if the date cannot be used.
 
-    The time is the first moment at which that day has begun both locally and in UTC. "Yesterday"
-    in a question is a local day, whereas a date in a filter is a day in UTC, and both must match.
     `survey` gives the `orders_in_folder` of the file's folder.
     """
     try:
-        utc_midnight = Times(file.times.order, survey).parse(written, file.note)
+        start = moment_of(Times(file.times.order, survey).parse(written, file.note), "created_at")
     except AmbiguousDate:
         file.note(f"{UNUSED}, since the day or the month may be first; use --date-order dmy or mdy")
         return None
     except ValueError:
         file.note(f"{UNUSED}, since there is no such day")
         return None
-    local_midnight = utc_midnight.replace(tzinfo=None).astimezone()
-    start = max(utc_midnight, local_midnight)
     if not EPOCH <= start <= datetime.now(UTC) + MAX_AHEAD:
         file.note(f"{UNUSED}, since it is before 1970 or in the future")
         return None

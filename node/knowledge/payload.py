@@ -62,7 +62,7 @@ SPELLINGS: Final[Mapping[str, tuple[str, ...]]] = {
 type has and that is not given under its own name."""
 
 MOMENTS: Final = frozenset({"created_at", "asserted_at", "expires_at", "retention_until"})
-"""The fields of type `Moment`; a date in them is the start of that day in UTC."""
+"""The fields of type `Moment`; a date in them is in UTC if the caller has stated no zone."""
 _DATE: Final = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}")
 
 # These are anchored, since the middle of a message may quote the value.

@@ -20,8 +20,6 @@ HEADERS: Final = {"Accept": "application/json", "MCP-Protocol-Version": "2025-11
 """Headers of the requests from `mnemesh mcp` to the node, which need no prior handshake."""
 REPOSITORY_HEADER: Final = "Mnemesh-Repository"
 """The caller's code repository, percent-encoded."""
-NOW_HEADER: Final = "Mnemesh-Now"
-"""The caller's time with its offset, which gives the zone of all dates."""
 INSTRUCTIONS: Final = (
     "Persistent memory. Call recall before answering about earlier work, people or decisions. Call "
     "remember for anything that will matter later: one self-contained fact per memory."
@@ -115,7 +113,7 @@ def _types_only(fields: Mapping[str, Any]) -> dict[str, Any]:
 _TAGS: Final = _list(_text(), 32)
 _IMPORTANCE: Final = {"type": "number", "minimum": 0, "maximum": 1}
 _ID: Final = _text("Memory id")
-_TIME: Final = "date, or ISO 8601 with zone"
+_TIME: Final = "ISO 8601 date or time"
 _CURSOR: Final = _text("From the previous page")
 _AS_OF: Final = _text(f"What was true then; {_TIME}")
 _HOLDS_EVERYWHERE: Final = {
@@ -270,9 +268,11 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "update_memory",
-        "Change fields of your memory; its history keeps the old text.",
+        "Change fields of your memory; its history keeps the old text. Always pass if_version. "
+        "After version_conflict, get_memory and redo your edit.",
         {
             "id": _ID,
+            "if_version": _text("The version that you read"),
             "content": _text(),
             "tags": _TAGS | {"description": "Replaces existing tags", "minItems": 0, CLEARS: True},
             "importance": _IMPORTANCE,

@@ -18,8 +18,9 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
+from mnemesh.local_days import NOW_HEADER
 from node.access.authority import Authority
-from node.api.inputs import Flag, Input, User, parse, parse_query
+from node.api.inputs import Flag, Input, User, parse, parse_query, stated_now
 from node.api.problems import count_refusal
 from node.api.results import encode
 from node.api.route import JSON, MAX_BODY
@@ -33,8 +34,7 @@ from node.http.endpoint import (
     refusal,
     until_gone,
 )
-from node.mcp.catalog import HEADERS, NOW_HEADER, REPOSITORY_HEADER
-from node.mcp.local_times import stated_now
+from node.mcp.catalog import HEADERS, REPOSITORY_HEADER
 from node.mcp.messages import INTERNAL_ERROR
 from node.mcp.sdk_version import sdk_fault
 from node.mcp.tool_call import ToolCall

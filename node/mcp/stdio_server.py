@@ -22,6 +22,7 @@ from typing import Any, Final
 
 import msgspec
 
+from mnemesh.local_days import LOCAL, in_callers_zone
 from node.mcp import messages
 from node.mcp.catalog import IDENTITY_URI, INSTRUCTIONS, UNKNOWN_AUDIENCE
 from node.mcp.messages import INTERNAL_ERROR, INVALID_PARAMS, Json, RpcError
@@ -179,6 +180,7 @@ class Server:
         if self._read_only and all(each["name"] != given.name for each in self._tools["tools"]):
             return _failure("forbidden", "this server is read-only")
         arguments = with_host(given.name, given.arguments or {}, host)
+        arguments = dict(in_callers_zone(arguments, LOCAL))  # the local zone may have no name
         try:
             return self._forward("tools/call", {"name": given.name, "arguments": arguments})
         except NoNode as error:

@@ -94,11 +94,11 @@ class ToolCall(msgspec.Struct, frozen=True):
             named = {} if self.agent is None else {"agent_id": self.agent}
         fields = operation.input_type.__dataclass_fields__
         if self.now is not None and "now" in fields and not _names_a_moment(given):
-            named["now"] = self.now.isoformat()
+            named["now"] = self.now
         if self.repository is not None:
             here = {"repository": self.repository, "include_unassigned": True}
             named |= {name: value for name, value in here.items() if name in fields}
-        return await call.run(parse(operation.input_type, {**given, **named}))
+        return await call.run(parse(operation.input_type, {**given, **named}, zone=self.zone))
 
     def caller(self, operation: Operation[Any, Any]) -> AgentProfile:
         """The agent as which the call runs an operation. Raises as `Call.agent`."""

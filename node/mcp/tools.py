@@ -12,12 +12,13 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from mnemesh.local_days import in_callers_zone
 from node.access.tokens import Permission
 from node.admin.operations.status import NodeStatus, ready, status
 from node.agents.operations.agents import agent_identity
 from node.agents.user_guard import UserRequired
 from node.api import problems
-from node.api.inputs import int_if_integral
+from node.api.inputs import int_if_integral, stated_now
 from node.api.results import as_json
 from node.knowledge.remember_facts import WithFacts
 from node.mcp.arguments import read_arguments
@@ -26,7 +27,7 @@ from node.mcp.catalog import FILTERS, TOOLS
 from node.mcp.corrections import confirmation
 from node.mcp.cursors import continue_at, read_cursor
 from node.mcp.knowledge_tools import propose_fact, show_knowledge
-from node.mcp.local_times import local_time, stated_now, with_local_days
+from node.mcp.local_times import local_time
 from node.mcp.memory_views import (
     HitView,
     fitting,
@@ -133,7 +134,7 @@ async def _run(call: ToolCall, name: str, arguments: Mapping[str, Any]) -> ToolA
     if tool is None:
         raise InvalidInput(f"unknown tool: {printable_name(name)}")
     given = read_arguments(arguments, tool.full_schema)
-    given = with_local_days(given, call.now)
+    given = dict(in_callers_zone(given, call.zone))
     if now := stated_now(given.get("now")):
         call = msgspec.structs.replace(call, now=now)
     everywhere = given.pop("everywhere", False)
@@ -202,7 +203,11 @@ async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     if done.held:  # kept by a legal hold
         ids["held"] = done.held
     text = ", ".join(f"{len(each)} {name}" for name, each in ids.items())
-    return ToolAnswer({name: [*map(id_text, each)] for name, each in ids.items()}, text)
+    fields = {name: [*map(id_text, each)] for name, each in ids.items()}
+    if current := [*map(id_text, done.current_again)]:
+        fields["current_again"] = current
+        text += f"\nwhat they had replaced is current again: {', '.join(current)}"
+    return ToolAnswer(fields, text)
 
 
 def _draft(call: ToolCall, given: Mapping[str, Any]) -> dict[str, Any]:

@@ -31,6 +31,7 @@ from mnemesh.client.repeatable import (
 )
 from mnemesh.generated.repeatable import READS
 from mnemesh.spool import MAX_AGE_DAYS, REJECTED
+from mnemesh.local_days import NOW_HEADER
 from node.api.route import ZIP
 from node.http.openapi import ALL_ROUTES, schema
 from node.memory.operations.watch import KEEP_ALIVE_S
@@ -138,6 +139,7 @@ def sources() -> dict[str, str]:
         + f"export const NOT_ACTIVE = {json.dumps(NOT_ACTIVE)};\n"
         + f"export const LATE_WRITE = {json.dumps(LATE_WRITE)};\n"
         + f"export const MAX_RESTARTS = {MAX_RESTARTS};\n"
+        + f"export const NOW_HEADER = {json.dumps(NOW_HEADER)};\n"
         + f"export const TIME_HEADER = {json.dumps(TIME_HEADER)};\n"
         + f"export const TRANSIENT = {json.dumps(TRANSIENT)};\n"
         + f"export const OUTAGE_CODES = {json.dumps(OUTAGE_CODES)};\n"

@@ -52,7 +52,7 @@ ARGUMENT_TYPES: Final = {
     "`Labels`": "One string, or several.",
     "`Lifetime`": "A number of seconds, or a `timedelta`.",
     "`MemoryRef`": "An id as text, as a `UUID` or as bytes, or a result that has an `id`.",
-    "`Moment`": "A `datetime` with a time zone, a `date` in UTC, or either as ISO 8601 text.",
+    "`Moment`": "A `datetime`, a `date`, or either as ISO 8601 text; local if it has no zone.",
 }
 """The type aliases in the signatures of the Python client."""
 

@@ -21,7 +21,7 @@ from typing import Any, Final
 from mnemesh.scrub import without_context
 from node.importing.parsers.content import speaker_of, text_of
 from node.importing.parsers.piece import Fault, Piece, SourceFile
-from node.importing.parsers.times import AmbiguousDate, iso
+from node.importing.parsers.times import AmbiguousDate, iso, moment_of
 from node.text_files import is_damaged, parse_json
 from storage import metadata
 from storage.errors import InvalidInput
@@ -162,6 +162,8 @@ class _Record:
         self._keys |= {key: key for key in self._keys.keys() & self._rest.keys()}
         self._given = {field_name(key) for key in body}
         self._fields: dict[str, Any] = {}
+        self._other_times: tuple[str, ...] = ()
+        """Earlier releases read a date in UTC, and the stored ids of messages depend on that."""
 
     def piece(self) -> Piece:
         is_single = self._shape is not Shape.PROPERTIES
@@ -186,7 +188,7 @@ class _Record:
         for each in self._keys.keys() & _READERS.keys():
             if is_single or each not in (*IDENTIFYING, "vector", "replaces"):
                 self._take(each, _READERS[each])
-        self._take("expires_at", lambda value: iso(self._file.times.parse(value, self._note)))
+        self._take("expires_at", self._expiry)
         self._take("project", self._project)
         self._take_metadata()
         fields = dict(sorted(self._fields.items()))
@@ -200,6 +202,7 @@ class _Record:
             is_message=is_message,
             is_personal=is_message or may_be_chat,
             whole=whole,
+            other_times=self._other_times,
         )
         return replace(piece, key=f"row {row_id}", earlier_id=row_id) if row_id else piece
 
@@ -312,12 +315,18 @@ class _Record:
 
     def _past(self, value: Any) -> str:
         guesses: list[str] = []
-        moment = self._file.times.parse(value, guesses.append)
+        given = self._file.times.parse(value, guesses.append)
+        moment = moment_of(given, "created_at")
         if not 0 <= moment.timestamp() <= (datetime.now(UTC) + MAX_AHEAD).timestamp():
             raise ValueError
         for guess in guesses:
             self._note(guess)
+        if not isinstance(given, datetime) and moment.utcoffset():
+            self._other_times = (iso(datetime(given.year, given.month, given.day, tzinfo=UTC)),)
         return iso(moment)
+
+    def _expiry(self, value: Any) -> str:
+        return iso(moment_of(self._file.times.parse(value, self._note), "expires_at"))
 
     def _project(self, value: Any) -> str:
         """In notes and spreadsheets, `project` usually means something else."""

@@ -12,10 +12,13 @@ import unicodedata
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from functools import lru_cache
 from typing import Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from mnemesh import local_days
+from mnemesh.local_days import with_zone
 
 DAY_FIRST: Final = "dmy"
 MONTH_FIRST: Final = "mdy"
@@ -74,10 +77,10 @@ class Times:
     orders_seen: set[str] = field(default_factory=set)  # proved by dates such as 15/03/2024
     _surveyed: set[str] | None = None
 
-    def parse(self, value: object, note: Callable[[str], None]) -> datetime:
-        """An aware time; `note` is told of each guess. Raises ValueError or AmbiguousDate.
+    def parse(self, value: object, note: Callable[[str], None]) -> date:
+        """An aware time, or a date alone; `note` is told of each guess.
 
-        A date alone is the start of that day in UTC, as in the HTTP API.
+        Raises ValueError or AmbiguousDate.
         """
         try:
             if isinstance(value, str):
@@ -87,7 +90,7 @@ class Times:
             if not isinstance(value, date):
                 raise ValueError
             if not isinstance(value, datetime):
-                return datetime.combine(value, time(), UTC)
+                return value
             if value.utcoffset() is None:
                 value = value.astimezone()
                 note(LOCAL)
@@ -154,6 +157,16 @@ def guessed_order(order: str) -> str:
 def iso(moment: datetime) -> str:
     """A time as it is sent to the node. The ids of messages depend on this format."""
     return moment.isoformat(timespec="milliseconds")
+
+
+def moment_of(value: date, field_name: str) -> datetime:
+    """The time that a result of `Times.parse` stands for in a field. Raises ValueError."""
+    if isinstance(value, datetime):
+        return value
+    moment = datetime.fromisoformat(str(with_zone(value, field_name, local_days.LOCAL)))
+    if moment.tzinfo is None:  # at the ends of the calendar
+        raise ValueError
+    return moment
 
 
 def _from_number(number: float, note: Callable[[str], None]) -> date:

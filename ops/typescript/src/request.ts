@@ -1,7 +1,11 @@
 // Turns the fields of a call into an HTTP request. A value that JSON or a URL would change is an error.
 import { InvalidArgument } from "./errors.js";
+import { NOW_HEADER } from "./generated/routes.js";
 
 export const NDJSON = "application/x-ndjson";
+
+/** Only such requests state the zone, since looking it up is slow. */
+const MAY_HAVE_DATE = /["=]\d{4}-\d\d-\d\d/;
 
 export interface CallOptions {
   /** Cancels the call, which then throws the signal's reason. It may still take effect. */
@@ -42,6 +46,7 @@ export interface Request {
   /** With the query string. */
   path: string;
   body: string | undefined;
+  headers: Record<string, string>;
   isRepeatable: boolean;
 }
 
@@ -76,7 +81,18 @@ export function request(route: Route, fields: Fields): Request {
     if (pairs.length > 0) path += `?${pairs.join("&")}`;
   }
   const isRepeatable = route.repeatable !== route.unless.some((name) => name in fields);
-  return { route, path, body, isRepeatable };
+  const headers: Record<string, string> = {};
+  if (MAY_HAVE_DATE.test(body ?? path)) headers[NOW_HEADER] = localNow();
+  return { route, path, body, headers, isRepeatable };
+}
+
+/** The present with its offset and zone, in which the node reads a date or a time that has no zone. */
+function localNow(): string {
+  const now = new Date();
+  const eastMs = -now.getTimezoneOffset() * 60_000;
+  const clock = new Date(now.getTime() + eastMs).toISOString().slice(0, 19);
+  const offset = (eastMs < 0 ? "-" : "+") + new Date(Math.abs(eastMs)).toISOString().slice(11, 16);
+  return `${clock}${offset}[${Intl.DateTimeFormat().resolvedOptions().timeZone}]`;
 }
 
 function urlText(name: string, value: unknown): string {

@@ -112,7 +112,8 @@ export class Transport {
         throw connectionError(url, signal.aborted ? signal.reason : cause);
       };
       this.#watch(url, urls.length > 1 ? WATCH.several : WATCH.alone, signal).catch((error) => connection.abort(error));
-      const headers: Record<string, string> = token ? { Authorization: `Bearer ${token}` } : {};
+      const headers = { ...request.headers };
+      if (token) headers.Authorization = `Bearer ${token}`;
       const response = await this.#respond(url + request.path, { headers, signal }).catch(failed);
       if (!response.ok || !response.body) throw statusError(url, response.status, await response.text().catch(failed));
       if (!response.headers.get("Content-Type")?.startsWith(request.route.answer)) {
@@ -141,11 +142,11 @@ export class Transport {
     url: string,
     token: string | undefined,
     seen: string,
-    { route, path, body }: Request,
+    { route, path, body, headers: given }: Request,
     hasOthers: boolean,
     signal: AbortSignal | undefined,
   ): Promise<unknown> {
-    const headers: Record<string, string> = {};
+    const headers = { ...given };
     if (token) headers.Authorization = `Bearer ${token}`;
     if (route.body) headers[TIME_HEADER] = seen;
     if (route.body) headers["Content-Type"] = route.body;

@@ -68,7 +68,6 @@ async def test_errors_name_their_cause(port: Port) -> None:
             await client.api.put_agent("ann", read_policy="public")
         for name, value in {
             "importance": math.nan,
-            "created_at": datetime(2024, 1, 1),
             "metadata": {"a": object()},
         }.items():
             with pytest.raises(mnemesh.InvalidArgument, match=f"^{name}: "):

@@ -19,7 +19,6 @@ __all__ = ["edge", "port"]
 
 pytestmark = pytest.mark.postgres
 
-MADE = datetime(2026, 8, 1)
 SAID = {"role": "user", "content": "x"}
 
 
@@ -41,7 +40,7 @@ WRONG: list[tuple[Callable[[Client], Awaitable[Any]], str]] = [
     (lambda client: client.remember("x", tags=["a", 1]), "tags"),
     (lambda client: client.remember("x", tags=5), "tags"),
     (lambda client: client.remember("x", who=object()), "who"),
-    (lambda client: client.remember("x", created_at=MADE), "must include a time zone"),
+    (lambda client: client.remember("x", created_at="2026-02-30"), "created_at"),
     (lambda client: client.remember("x", created_at=1_785_585_600), "created_at"),
     (lambda client: client.remember("x", vector="abc"), "vector"),
     (lambda client: client.remember_messages([{**SAID, "created_at": "Friday"}]), "created_at"),
@@ -94,5 +93,5 @@ def test_filters_take_one_or_many_or_nothing() -> None:
     made = filters(tags="ops", who=["ann", "bob"], project=None, since=when)
     assert (made.tags, made.who, made.project) == (("ops",), ("ann", "bob"), ())
     assert made.since_ms == int(when.timestamp() * 1000)
-    with pytest.raises(InvalidArgument, match="until: the time must include a time zone"):
-        filters(until=MADE)
+    with pytest.raises(InvalidArgument, match="until: expected a datetime"):
+        filters(until="Friday")

@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from node.mcp.catalog import NOW_HEADER, UNKNOWN_AUDIENCE
+from mnemesh.local_days import NOW_HEADER
+from node.mcp.catalog import UNKNOWN_AUDIENCE
 from node.mcp.stdio_server import NoNode, Server
 from tests.support.mcp_calls import HEADERS, over_http, over_stdio, tool, tool_text
 from tests.support.services import Edge, edge, served

@@ -7,12 +7,12 @@ from datetime import UTC, datetime, timedelta, timezone
 import click
 import pytest
 
-from node.cli.times import past_day, utc_time
+from node.cli.times import age_or_time, past_day
 
 
 def read(text: str) -> str:
     command = click.Command("recall", params=[click.Option(["--since"])])
-    made = utc_time(click.Context(command), command.params[0], text)
+    made = age_or_time(click.Context(command), command.params[0], text)
     assert made is not None
     return made
 
@@ -31,7 +31,7 @@ def test_a_time_is_converted_to_utc() -> None:
     assert read("2026-08-01T12:00:00+02:00") == "2026-08-01T10:00:00+00:00"
 
 
-@pytest.mark.parametrize("text", ["yesterday", "2026-08-01T12:00:00", "7 d", "", "999999y", "-1d"])
+@pytest.mark.parametrize("text", ["yesterday", "2026-02-30", "7 d", "", "999999y", "-1d"])
 def test_anything_else_is_refused_with_what_was_expected(text: str) -> None:
     with pytest.raises(click.BadParameter, match="expected 7d"):
         read(text)

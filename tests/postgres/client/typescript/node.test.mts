@@ -146,3 +146,27 @@ test("inside a conversation a call for another user is refused", async () => {
     await assert.rejects(conversation(given as object, () => 0), InvalidArgument);
   }
 });
+
+test("a date is a local day, whatever the season", async (context) => {
+  const zone = process.env.TZ;
+  context.after(() => (zone === undefined ? delete process.env.TZ : (process.env.TZ = zone)));
+  process.env.TZ = "America/Los_Angeles";
+  const eli = memory.forUser("eli", { include_general: false });
+  const times = ["2025-03-08T23:30", "2025-03-09T00:30", "2025-03-09T23:30", "2025-03-10T00:30"];
+  for (const time of times) await eli.remember(time, { created_at: new Date(time) });
+  const day = { since: "2025-03-09", until: "2025-03-10" };
+  const listed = async (fields = {}) => (await eli.api.list(fields)).memories.map((each) => each.content).sort();
+  assert.deepEqual(await listed(day), times.slice(1, 3));
+  await eli.api.forget({ filters: day });
+  assert.deepEqual(await listed(), [times[0], times[3]]);
+});
+
+test("an item is put only if it has the version that was read", async () => {
+  const { api } = memory.forUser("eli");
+  const key = { namespace: ["plans"], key: "launch" };
+  const put = (if_version: string) => api.putItems({ items: [{ ...key, value: { if_version } }], if_version });
+  await put("absent");
+  const { version } = (await api.getItems({ keys: [key] })).items[0]!;
+  await put(version);
+  await assert.rejects(put(version), { name: "Refused", code: "version_conflict" });
+});

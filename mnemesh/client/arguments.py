@@ -7,7 +7,7 @@ import math
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set, ValuesView
 from contextlib import suppress
-from datetime import UTC, date, datetime, time, timedelta
+from datetime import UTC, date, datetime, timedelta
 from enum import Enum
 from numbers import Integral, Real
 from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast, runtime_checkable
@@ -119,8 +119,8 @@ def time_text(since_1970_ms: int) -> str:
         ) from None
 
 
-def moment_text(given: Moment | None, name: str, *, day_at: time | None = None) -> str | None:
-    """A time as ISO 8601 text; a date gets the time `day_at`, if that is given.
+def moment_text(given: Moment | None, name: str) -> str | None:
+    """A time as ISO 8601 text.
 
     One without a zone gets it when the call is sent, since the call's `now` may name one.
     """
@@ -129,7 +129,7 @@ def moment_text(given: Moment | None, name: str, *, day_at: time | None = None) 
     moment = read_moment(given, name)
     if isinstance(moment, datetime):
         return moment.isoformat(timespec="milliseconds")
-    return moment_text(datetime.combine(moment, day_at), name) if day_at else moment.isoformat()
+    return moment.isoformat()
 
 
 def local_time(given: datetime | str | None) -> str | None:

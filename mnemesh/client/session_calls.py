@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
-from datetime import datetime, time
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, cast
 from uuid import uuid4
 
@@ -80,7 +80,7 @@ class SessionCalls(ABC):
             sections=cast("Any", [*as_tuple(sections, "sections")]) or None,
             include_general=None if include_general else False,
             filters=as_filters(filters),
-            as_of=moment_text(as_of, "as_of", day_at=time.max),
+            as_of=moment_text(as_of, "as_of"),
             exclude=[*as_tuple(exclude, "exclude")] or None,
             with_ids=with_ids or None,
         )
@@ -101,7 +101,7 @@ class SessionCalls(ABC):
         return await self.api.profile(
             user_id=user_id,
             max_tokens=max_tokens,
-            as_of=moment_text(as_of, "as_of", day_at=time.max),
+            as_of=moment_text(as_of, "as_of"),
             now=local_time(now),
         )
 

@@ -360,7 +360,7 @@ class BlockingCalls(ABC):
     ) -> Deleted:
         """Soft-delete memories; `recover` can restore them within `retention.soft_deleted_ttl`.
 
-        Peers delete their copies at once.
+        Peers delete their copies at once. What the memories had replaced is current again.
         """
         return self._call(lambda client: client.delete(*memory_ids, reason=reason, user_id=user_id))
 
@@ -374,7 +374,11 @@ class BlockingCalls(ABC):
         reason: str | None = None,
         user_id: str | None = None,
     ) -> Forgotten:
-        """Delete memories permanently, on this node and on every peer."""
+        """Delete memories permanently, on this node and on every peer.
+
+        A user's memory takes its earlier versions along. If a memory has no user, what it has
+        replaced is current again.
+        """
         return self._call(lambda client: client.forget(*memory_ids, reason=reason, user_id=user_id))
 
     def erase_user(
@@ -441,6 +445,7 @@ class BlockingCalls(ABC):
         ttl_s: Lifetime | None = None,
         visibility: str = DEFAULT_ITEM_VISIBILITY,
         shared: bool = False,
+        if_version: str | None = None,
     ) -> None:
         """Store a JSON object under a key, replacing any existing item.
 
@@ -448,6 +453,8 @@ class BlockingCalls(ABC):
         None: all strings, []: none. `ttl_s`: seconds after the last write or read until it expires.
         `visibility`: `global` lets other agents recall it as a memory, also on other nodes.
         `shared`: the item is global and replaces colleagues' values; no read restarts its TTL.
+        `if_version`: the `version` of the item that you read, or `absent` if there was none. If
+        that no longer holds, it raises Refused with the code `version_conflict`.
         """
         return self._call(
             lambda client: client.put_item(
@@ -458,6 +465,7 @@ class BlockingCalls(ABC):
                 ttl_s=ttl_s,
                 visibility=visibility,
                 shared=shared,
+                if_version=if_version,
             )
         )
 
@@ -496,13 +504,18 @@ class BlockingCalls(ABC):
             lambda client: client.get_items(keys, refresh_ttl=refresh_ttl, shared=shared)
         )
 
-    def delete_items(self, keys: Iterable[KeyLike], *, shared: bool = False) -> int:
+    def delete_items(
+        self, keys: Iterable[KeyLike], *, shared: bool = False, if_version: str | None = None
+    ) -> int:
         """Delete items by namespace and key; returns how many existed.
 
         They are deleted as memories are, see `delete`. `shared` deletes the keys for colleagues
-        too, whoever put them, and cannot be undone with `recover`.
+        too, whoever put them, and cannot be undone with `recover`. `if_version` is as in
+        `put_item`, and requires a single key.
         """
-        return self._call(lambda client: client.delete_items(keys, shared=shared))
+        return self._call(
+            lambda client: client.delete_items(keys, shared=shared, if_version=if_version)
+        )
 
     def search_items(
         self,

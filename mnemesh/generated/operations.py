@@ -1128,8 +1128,8 @@ class Operations:
 
         The memories to delete: `id`, `ids`, or all of the agent's that match `filters`.
 
-        A `query` deletes nothing and returns similar memories. `dry_run` only counts the matches of
-        `filters`. They match the memories of `user_id`, or else only the general ones, unless
+        A `query` deletes nothing and returns similar memories. `dry_run` only counts what `filters`
+        would remove. They match the memories of `user_id`, or else only the general ones, unless
         `all_users` is set.
 
         HTTP: `POST /api/memory/delete`. Access: forget.
@@ -1160,12 +1160,14 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         namespace: Sequence[str] | None = None,
+        if_version: str | None = None,
     ) -> types.Count:
         """Delete items by key, or a whole namespace; returns how many existed.
 
         Items by namespace and key; with `shared`, those of colleagues too.
 
-        A `namespace` also deletes all of the agent's own items in it and below it.
+        A `namespace` also deletes all of the agent's own items in it and below it. With
+        `if_version`, a single item is deleted only if it still has that `version`.
 
         HTTP: `POST /api/items/delete`. Access: forget.
         """
@@ -1178,6 +1180,7 @@ class Operations:
                 "agent_id": agent_id,
                 "user_id": user_id,
                 "namespace": namespace,
+                "if_version": if_version,
             },
             is_read=False,
         )
@@ -1923,8 +1926,8 @@ class Operations:
 
         The memories to delete: `id`, `ids`, or all of the agent's that match `filters`.
 
-        A `query` deletes nothing and returns similar memories. `dry_run` only counts the matches of
-        `filters`. They match the memories of `user_id`, or else only the general ones, unless
+        A `query` deletes nothing and returns similar memories. `dry_run` only counts what `filters`
+        would remove. They match the memories of `user_id`, or else only the general ones, unless
         `all_users` is set.
 
         HTTP: `POST /api/memory/forget`. Access: forget.
@@ -3593,13 +3596,15 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         general: bool | None = None,
+        if_version: str | None = None,
     ) -> types.Count:
         """Store JSON objects under keys, replacing existing ones.
 
         Items to put. With the visibility `global` other agents recall them, too.
 
         `shared` items are global, and replace what colleagues have put under their keys. Others are
-        private by default.
+        private by default. With `if_version`, a single item is put only if its key still has that
+        `version`, or for `absent` has no item.
 
         HTTP: `POST /api/items/put`. Access: remember.
         """
@@ -3613,6 +3618,7 @@ class Operations:
                 "agent_id": agent_id,
                 "user_id": user_id,
                 "general": general,
+                "if_version": if_version,
             },
             is_read=False,
         )
@@ -4226,8 +4232,12 @@ class Operations:
     ) -> types.NodeRevoked:
         """Exclude a node from a project.
 
-        A node to exclude from the project `name`. Its memories go unless they are kept.
+        A node to exclude from the project `name`.
 
+        The members keep its memories, of which they may have the last copies, unless
+        `keep_memories` is false.
+
+        Defaults: `keep_memories=True`.
         HTTP: `POST /api/projects/{name}/revoke`. Access: admin.
         """
         return self._invoke(

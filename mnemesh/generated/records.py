@@ -186,6 +186,8 @@ class ItemFields(Struct, frozen=True, kw_only=True, gc=False):
     expires_at: datetime | None = None
     # its cosine to the query of a search
     score: float | None = None
+    # for the `if_version` of a put or a deletion
+    version: str
 
 
 class EventFields(Struct, frozen=True, kw_only=True, gc=False):

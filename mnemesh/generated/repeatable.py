@@ -42,5 +42,10 @@ WRITES: Final = {
 """The paths of the idempotent writes."""
 ONLY_WITH: Final = {"append_turns": ("position", "idempotency_key", "by_time")}
 """Writes that are idempotent only if one of these fields is given."""
-ONLY_WITHOUT: Final = {"erase_selection": "filters", "modify": "if_version"}
+ONLY_WITHOUT: Final = {
+    "delete_items": "if_version",
+    "erase_selection": "filters",
+    "modify": "if_version",
+    "put_items": "if_version",
+}
 """Writes that are idempotent only if this field is absent."""

@@ -684,6 +684,7 @@ class DeletedIds(Record, frozen=True, kw_only=True):
 
     deleted: list[str]
     already: list[str]
+    current_again: list[str] | None = None
 
 
 class DeliveryReport(Record, frozen=True, kw_only=True):
@@ -1233,6 +1234,7 @@ class ForgottenIds(Record, frozen=True, kw_only=True):
     forgotten: list[str]
     already: list[str]
     held: list[str] | None = None
+    current_again: list[str] | None = None
 
 
 class Fork(Record, frozen=True, kw_only=True):
@@ -1640,6 +1642,7 @@ class Item(Record, frozen=True, kw_only=True):
     updated_us: int
     expires_at: datetime | None
     score: float | None
+    version: str
 
 
 class ItemInput(TypedDict, total=False):
@@ -1906,16 +1909,18 @@ class MatchedInterest(Record, frozen=True, kw_only=True):
 
 
 class Matches(Record, frozen=True, kw_only=True):
-    """How many memories matched the filters; a dry run counts up to `limit`.
+    """How many memories the filters removed; a dry run counts up to `limit`.
 
-    `of_users` further ones match too, but were left alone because the call names no user. Only a
-    credential with the permission `all_users` gets that number.
+    A forget also counts the claims and earlier versions that go with the matches. `of_users`
+    further ones match too, but were left alone because the call names no user. Only a credential
+    with the permission `all_users` gets that number.
     """
 
     count: int
     dry_run: bool | None = None
     limit: int | None = None
     of_users: int | None = None
+    current_again: list[str] | None = None
 
 
 class MatchesAt(TypedDict, total=False):

@@ -5,7 +5,7 @@
 
 The first note is not superseded, since the cat is still true. Its verdict says that its `city` is
 outdated since 20 June. Verdicts are derived when they are read, so they are gone as soon as the
-successor is.
+successor is, unless a user has had it forgotten.
 """
 
 from __future__ import annotations
@@ -180,6 +180,7 @@ class _Judge:
         topics = topic_keys(text) - topic_keys(stated.entity)
         if _continues(newest, claim):
             since = self._lapsed_since(newest) or self._ended_since(claim, newest)
+            since = since or self._forgotten_since(newest)
             return Ending(stated.claim_id, fact, since, topics) if since else None
         if newest.source_id == stated.source_id:  # "I used to live in Rome, and now in Graz"
             return None
@@ -204,6 +205,13 @@ class _Judge:
             return None
         end = end_moment(claim.holds_until)
         return day_of(end) if claim.said_at < end <= self._now else None
+
+    def _forgotten_since(self, last: Version) -> CalendarDate | None:
+        """The last claim of a user's chain is superseded only if its successor was forgotten."""
+        ended_at = last.memory.superseded_at
+        if last.memory.user_id is None or ended_at is None or ended_at > self._now:
+            return None
+        return day_of(ended_at)
 
     def _ended_since(self, claim: Version, restated: Version) -> CalendarDate | None:
         """For "works at Helio", which was later given as "worked at Helio" with an end."""

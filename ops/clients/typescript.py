@@ -30,8 +30,8 @@ from mnemesh.client.repeatable import (
     is_repeatable,
 )
 from mnemesh.generated.repeatable import READS
-from mnemesh.spool import MAX_AGE_DAYS, REJECTED
 from mnemesh.local_days import NOW_HEADER
+from mnemesh.spool import MAX_AGE_DAYS, REJECTED
 from node.api.route import ZIP
 from node.http.openapi import ALL_ROUTES, schema
 from node.memory.operations.watch import KEEP_ALIVE_S

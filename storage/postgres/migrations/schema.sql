@@ -2890,6 +2890,8 @@ ALTER INDEX public.memories_standing ALTER COLUMN 2 SET STATISTICS 0;
 
 CREATE INDEX memories_summaries ON public.memories USING btree (kind, agent_id) WHERE (kind <> 'cell'::text);
 
+CREATE INDEX memories_superseded ON public.memories USING btree (superseded_by) WHERE (superseded_by IS NOT NULL);
+
 CREATE UNIQUE INDEX memories_text ON public.memories USING btree (content_hash, public.user_key(user_id), COALESCE(scope_label, ''::text), public.metadata_digest(metadata), agent_id, project_id, hash_version, visibility, who, source_type, (
 CASE
     WHEN dated THEN created_at

@@ -110,6 +110,7 @@ async def test_forgetting_the_successor_brings_nothing_back(edge, chat, target):
     await settle(edge)
     assert await current_claims(edge) == []
     assert "Leipzig" not in await links(edge)
+    assert "Leipzig" not in await profile_of(edge)
 
 
 async def test_forgetting_the_middle_of_three_values_brings_nothing_back(edge, chat):

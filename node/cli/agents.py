@@ -158,7 +158,7 @@ def agent_report(answer: Answer) -> None:
 @force_option
 @with_node
 def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> None:
-    """Move an agent with its memories and sessions to another node.
+    """Move an agent with its memories, history, knowledge graph and sessions to another node.
 
     From then on, this node rejects the agent's writes with `not_home`. FILE contains the agent's
     private key and memories: copy it securely to the other node, adopt it there, then delete it.

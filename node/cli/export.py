@@ -12,6 +12,8 @@ from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import new_file, output_options
 from node.cli.progress import shown_progress
 from node.cli.terminal import json_text, memory_count
+from node.text_files import parse_json
+from storage.model import RELATED_FORMAT
 
 
 @click.command(cls=Command)
@@ -32,7 +34,8 @@ def export(
 ) -> None:
     """Write the memories of an agent as JSON lines, which `mnemesh import` reads.
 
-    With --user, only those of that end user.
+    The file also has their history and the knowledge graph. With --user, it has only that end
+    user's.
 
     \b
     Example:
@@ -52,7 +55,7 @@ def export(
     ):
         for line in lines:
             file.write(f"{line}\n".encode())
-            count += 1
+            count += parse_json(line)["format"] != RELATED_FORMAT
             advance(1)
     click.echo(f"{memory_count(count)} in {output}", err=True)
 

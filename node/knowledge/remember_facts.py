@@ -30,7 +30,7 @@ from node.memory.writing.remember import long_text_lock, merge_equal
 from node.memory.writing.writer import RememberResult, store_batch
 from storage.content import check_text
 from storage.errors import InvalidInput, MnemeshError
-from storage.model import AgentProfile, Memory, find_id, id_text
+from storage.model import AgentProfile, find_id, id_text
 from storage.rows.knowledge import hints as hint_rows
 from storage.rows.knowledge.proposals import Proposal
 from storage.text.terms import query_words
@@ -56,18 +56,6 @@ def check_hints(hints: Sequence[str]) -> None:
     for number, hint in enumerate(hints):
         if not query_words(check_text(hint, f"hints[{number}]")):
             raise InvalidInput(f"hints[{number}] has no word")
-
-
-async def restore_hints(context: WriteContext, memory: Memory, hints: Sequence[str]) -> None:
-    """Give a memory that an import has just stored the hints of its line."""
-    agent = context.agents.get(memory.agent_id)
-    if agent is None:  # removed meanwhile, with its memories
-        return
-
-    async def work(graph: GraphTransaction) -> None:
-        await hint_rows.replace(graph.tx, graph.graphs.current, memory.id, hints)
-
-    await change_graph(context, agent.for_user(memory.user_id), work)
 
 
 async def remember_facts(

@@ -1,4 +1,4 @@
-"""Moves an agent to another node, with its key, its settings, its memories and its sessions.
+"""Moves an agent to another node, with its key, its settings and all that it has stored.
 
 The old home refuses writes from the start of the move and keeps all data until it sees a newer card
 from the new home. Each step can be retried after a crash. What is erased meanwhile is still in the
@@ -13,7 +13,7 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 import numpy as np
@@ -48,6 +48,7 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows, scopes, tombstones, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.memory import (
+    corrections,
     former_ids,
     history,
     memories,
@@ -90,6 +91,7 @@ class MovedMemory(
     holders: tuple[NodeId, ...] = ()
     source: SourceState | None = None  # hash and visibility when it was last imported
     former_ids: tuple[MemoryId, ...] = ()  # from before its user moved to the agent
+    deleted_cause: Annotated[str, msgspec.Meta(pattern="^[a-z]{1,20}$")] | None = None
 
 
 class MovingAgent(msgspec.Struct, frozen=True):
@@ -147,6 +149,7 @@ async def _page(tx: Tx, own: NodeId, agent_id: AgentId, after: MemoryId) -> list
             holders[holder.memory_id].add(holder.peer_id)
     sources = await new_memories.source_states(tx, ids)
     former = await former_ids.of_memories(tx, ids)
+    causes = await moved_state.deletion_causes(tx, ids)
     rows = sorted(await memories.by_ids(tx, ids), key=lambda row: row.id)
     for row in rows:
         if row.is_shared:
@@ -157,6 +160,7 @@ async def _page(tx: Tx, own: NodeId, agent_id: AgentId, after: MemoryId) -> list
             holders=tuple(sorted(holders[row.id])),
             source=sources.get(row.id),
             former_ids=former.get(row.id, ()),
+            deleted_cause=causes.get(row.id),
         )
         for row in rows
     ]
@@ -246,7 +250,9 @@ async def _store(
             tx.changes.received.append(Version(memory, vector))
         elif old is not None:  # the indexes still have the text that was replaced
             tx.changes.revise(memory, None)
-    await moved_state.complete_arrived(tx, [memory.id for memory in stored])
+    causes = {each.memory.id: each.deleted_cause for each in given}
+    await moved_state.complete_arrived(tx, {memory.id: causes[memory.id] for memory in stored})
+    await corrections.confirm_arrived(tx, stored)
     revisions.log_arrived(tx, stored)
     return stored
 
@@ -358,6 +364,7 @@ async def _follow_card(context: WriteContext, agent_id: AgentId) -> None:
         return
     while await context.publisher.commit(_delete_unshared, context, agent_id):
         continue
+    await context.db.transact(context.derivations.drop, agent_id)
     await context.db.transact(sessions.delete_of_agent, agent_id)
     await context.db.transact(moved_state.drop_texts, agent_id)
     await context.db.transact(registry.remove_agent, agent_id)

@@ -170,8 +170,8 @@ async def transfer(user_id: str, source: Client, target: Client) -> None:
             await _copy(batch, target)
             copied.append(batch)
     for batch in copied:
-        ids = [line.id for line in batch]
-        await source.api.forget(ids=ids, agent_id=batch[0].agent_id, user_id=user_id)
+        if ids := [line.id for line in batch if line.kind != "related"]:
+            await source.api.forget(ids=ids, agent_id=batch[0].agent_id, user_id=user_id)
 
 
 async def _create_if_missing(target: Client, agent: AgentInfo) -> None:

@@ -31,6 +31,7 @@ from node.api.inputs import (
 from node.api.operation import Call, operation, project_label
 from node.api.results import JsonObject, Omittable, Result, encode
 from node.api.route import MAX_IMPORT, NDJSON, Reply, Route
+from node.knowledge.moving import RELATED, leaving_related, take_related
 from node.memory import agent_moves as moving
 from node.memory import agent_removal as removal
 from node.memory.agent_moves import (
@@ -301,7 +302,12 @@ async def move_agent(call: Call, given: MoveInput) -> Reply[JsonObject]:
     project = call.services.access.current.projects.get(agent.project_id or b"")
     agent = replace(agent, serves_users=call.services.user_guard.serves_users(agent))
     leaving = await hand_over(context, agent, call.member(given.to, project))
-    lines = move_lines(leaving, leaving_memories(context, agent.id), leaving_state(context, agent))
+    lines = move_lines(
+        leaving,
+        leaving_memories(context, agent.id),
+        leaving_state(context, agent),
+        leaving_related(context, agent),
+    )
     return Reply(stream=lines, media_type=NDJSON)
 
 
@@ -347,9 +353,11 @@ async def adopt_agent(call: Call, given: AdoptInput) -> AgentAdopted:
             raise Conflict("the agent has since moved again")
     if given.memories is not None:
         memories = [line for line in given.memories if "kind" not in line]
-        state = [line for line in given.memories if "kind" in line]
+        state = [line for line in given.memories if line.get("kind", RELATED) != RELATED]
+        related = [line for line in given.memories if line.get("kind") == RELATED]
         stored, refused = await take_memories(services.index, agent_id, memories)
         refused += await take_state(services.index, agent_id, given.name, state)
+        refused += await take_related(services.writing, agent_id, related)
         return AgentAdopted(None, stored, refused)
     if given.project is not None:
         project_id = call.project(given.project)

@@ -18,6 +18,7 @@ from node.cli.importing.read_ahead import ReadAhead
 from node.cli.node_api import Api, Node, unless_refused
 from node.cli.progress import shown_progress
 from node.importing.sources import Entry, ImportFault, ImportItem, SkippedFile
+from storage.model import RELATED_FORMAT
 
 BATCH_ITEMS: Final = 200
 """Items per request: the number that the node stores in one commit."""
@@ -61,6 +62,7 @@ class Summary:
     stored: int = 0  # new memories
     updated: int = 0  # memories whose text changed in the source
     deduped: int = 0  # items that were already stored
+    related: int = 0  # lines of an export with its knowledge graph or a long history
     refused: int = 0  # items that were erased or forgotten on the node
     failed: int = 0  # items that cannot be stored
     hidden: dict[str, int] = field(default_factory=dict)  # by place: stored as private or archived
@@ -104,12 +106,24 @@ class Summary:
             _count_place(self.withheld, item.place)
         elif "error" in result:
             self.fail(item.place, result["error"], refused=result["status"] == GONE)
+        elif _is_related(item.body):
+            self.related += 1
         elif not result["deduped"]:
             self.stored += 1
         elif "content" in result.get("merged", ()):
             self.updated += 1
         else:
             self.deduped += 1
+
+
+def _is_related(line: Mapping[str, Any]) -> bool:
+    """Whether a line of an export has rows of the graph or of a history, and no memory."""
+    return line.get("format") == RELATED_FORMAT
+
+
+def _needs_earlier_lines(line: Mapping[str, Any]) -> bool:
+    related = line.get("related")
+    return _is_related(line) or (isinstance(related, dict) and "sources" in related)
 
 
 def _count_place(counts: dict[str, int], place: str) -> None:
@@ -218,11 +232,17 @@ class ImportRun:
                 yield entry
 
     def _sent(self, every: Iterable[Batch]) -> Iterator[tuple[Batch, list[dict[str, Any]]]]:
-        """Send batches, two in flight at a time; yields each with its results, in order."""
+        """Send batches, two in flight at a time; yields each with its results, in order.
+
+        A batch that refers to earlier lines of an export waits for them.
+        """
         sending: deque[tuple[Batch, _Request]] = deque()
         for batch in every:
             items = [item for item in batch if isinstance(item, ImportItem)]
             lines = [{**item.body, **self._target} for item in items]
+            if sending and any(map(_needs_earlier_lines, lines)):
+                first, request = sending.popleft()
+                yield first, request.results()
             sending.append((batch, _Request(self._node, lines)))
             if len(sending) == IN_FLIGHT:
                 first, request = sending.popleft()
@@ -258,7 +278,8 @@ class ImportRun:
             self._summary.add(item, result)
             if self._confirmed is not None:
                 self._confirmed.add(item, result)
-            last_id = result.get("id", last_id) if "error" not in result else last_id
+            if "error" not in result and not _is_related(item.body):
+                last_id = result.get("id", last_id)
         return last_id
 
     @contextmanager

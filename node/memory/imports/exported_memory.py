@@ -130,8 +130,9 @@ async def link_to_originals(tx: Tx, copies: Sequence[tuple[Memory, ExportedMemor
         if original.corrected_by is not None
     }
     await corrections.mark(tx, marks)
+    await corrections.confirm_arrived(tx, [copy for copy, _ in copies])
     tx.changes.imported_corrections += [
-        copy for copy, _ in of_users if copy.corrects or copy.id in named or copy.id in marks
+        copy for copy, _ in copies if copy.corrects or copy.id in named or copy.id in marks
     ]
 
 

@@ -1,21 +1,21 @@
-"""Operations over many memories: export and import."""
+"""The import: stores many memories, or the lines of an export."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Annotated, Final, Literal, TypeAlias
+from typing import Annotated, Any, Final, Literal, TypeAlias
 
 from msgspec import UNSET, UnsetType, structs
 from pydantic import BeforeValidator, Field
 
+from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.inputs import (
     WHOLE,
-    AllUsers,
     Id,
     Input,
     Label,
@@ -29,17 +29,17 @@ from node.api.inputs import (
 )
 from node.api.operation import Call, operation
 from node.api.problems import ErrorBody, failed_item
-from node.api.results import Omittable, Result, Time, encode
-from node.api.route import MAX_IMPORT, NDJSON, Reply, Route
+from node.api.results import Omittable, Result
+from node.api.route import MAX_IMPORT, NDJSON, Route
 from node.embed.choose import tokens_read
-from node.knowledge.remember_facts import check_hints, restore_hints
-from node.memory import reads
+from node.knowledge import imported_lines
+from node.knowledge.remember_facts import check_hints
 from node.memory.forget import forget
 from node.memory.imports.decisions import ImportPlan, plan_import
 from node.memory.imports.earlier_imports import Earlier
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.memory.modify import rename_sources
-from node.memory.operations.results import RowFields, memory_info, stored_fields
+from node.memory.operations.exports import FORMAT
 from node.memory.operations.writes import (
     BatchItem,
     Hints,
@@ -52,19 +52,17 @@ from node.memory.operations.writes import (
 from node.memory.superseding import replacement
 from node.memory.writing.drafts import Draft
 from node.memory.writing.quotas import MAX_SCOPES, Usages
-from node.memory.writing.remember import check_drafts, remember_batch, turn_source
+from node.memory.writing.remember import check_drafts, turn_source
 from node.memory.writing.writer import RememberResult
-from node.services import Services
 from node.sessions import transcript_import
 from node.sessions.operations.exported import (
-    ExportedSession,
     ImportedSession,
     free_key,
     restore,
-    sessions_of,
 )
 from node.sessions.store import session_name, summary_source
 from node.sessions.transcript_import import Part, Transcript
+from node.validation import field_error
 from node.workers.policy.rules import Policy
 from storage.content import check_text
 from storage.errors import (
@@ -78,21 +76,21 @@ from storage.errors import (
     Unavailable,
 )
 from storage.model import (
-    AgentProfile,
+    RELATED_FORMAT,
     Memory,
-    MemoryId,
     Scope,
     ScopeKind,
     Visibility,
     id_text,
-    may_own,
     parse_id,
     version_text,
 )
-from storage.rows.knowledge import hints
+from storage.rows.deletion import earlier_rows
+from storage.rows.knowledge import related
+from storage.rows.knowledge.related import Related
 from storage.rows.maintenance.cohorts import Labels
-from storage.rows.memory import former_ids, revisions
-from storage.rows.memory.new_memories import SourceState, source_states
+from storage.rows.memory import revisions
+from storage.rows.memory.new_memories import SourceState
 from storage.rows.memory.sessions import SessionKey
 from storage.user_scope import scopes_of_user
 from storage.users import is_user_record
@@ -109,8 +107,16 @@ SourceDigest: TypeAlias = Annotated[
 Amount: TypeAlias = Annotated[int, Field(ge=0, lt=1 << 63), WHOLE]
 Ids: TypeAlias = Annotated[list[Id], Field(max_length=10_000)]
 
-FORMAT: Final = 1
-"""The version of exported lines."""
+
+def _read_related(value: object) -> Related:
+    try:
+        return related.parse(value)
+    except InvalidInput as error:
+        raise field_error(str(error)) from None
+
+
+RelatedRows: TypeAlias = Annotated[Related, converted(dict[str, Any], _read_related)]
+
 READ_ONLY: Final = frozenset(
     {
         "agent",
@@ -123,7 +129,7 @@ READ_ONLY: Final = frozenset(
     }
 )
 """Fields of an exported memory that an import does not store."""
-OF_USERS: Final = frozenset({"version", "former_ids", "corrects", "corrected_by"})
+OF_USERS: Final = frozenset({"version", "former_ids", "corrected_by"})
 """Fields that an import reads only if the memory has a user."""
 
 
@@ -158,10 +164,11 @@ class ImportLine(MemoryInput):
     dated: bool = False  # its `created_at` was given when it was first stored
     superseded_by: Id | None = None
     superseded_at: Timestamp = None
-    # The next four are read only for a memory with a user.
+    corrects: Ids | None = None
+    related: RelatedRows | None = None  # history, sources and graph rows, as `export` writes them
+    # The next three are read only for a memory with a user.
     version: Version | None = None
     former_ids: Ids | None = None
-    corrects: Ids | None = None
     corrected_by: Id | None = None
     session: ImportedSession | None = None
     hints: Hints | None = None
@@ -203,15 +210,6 @@ def _without_records(lines: object) -> object:
 
 
 @dataclass(slots=True, kw_only=True)
-class ExportInput(Input):
-    """The agent whose memories are exported."""
-
-    agent_id: Name | None = None
-    user_id: User = None
-    all_users: AllUsers | None = None
-
-
-@dataclass(slots=True, kw_only=True)
 class ImportInput(Input):
     """Memories by line number; an invalid line does not stop the others."""
 
@@ -242,23 +240,6 @@ class CheckImportInput(Input):
     ]
     usage: Annotated[list[UsageInput], described(maxItems=MAX_SCOPES)] = field(default_factory=list)
     user_id: User = None
-
-
-class ExportLine(RowFields):
-    """An exported memory. `agent_id` and `project` are ids, since names can be reused."""
-
-    tags: list[str]
-    format: int
-    epochs: list[int | None]  # of the agent and the project
-    superseded_at: Omittable[Time] = UNSET
-    dated: Omittable[bool] = UNSET
-    source_digest: Omittable[str] = UNSET
-    source_visibility: Omittable[str] = UNSET
-    session: Omittable[ExportedSession] = UNSET
-    hints: Omittable[list[str]] = UNSET
-    former_ids: Omittable[list[str]] = UNSET  # of a user's memory, before earlier imports
-    corrects: Omittable[list[str]] = UNSET  # the memories that a user's memory replaces
-    corrected_by: Omittable[str] = UNSET  # the colleague's memory that hides a user's memory
 
 
 class ImportedLine(Result):
@@ -312,77 +293,6 @@ class QuotaUsage(Result):
 
 
 @operation(
-    Permission.RECALL,
-    Route("GET", "/api/memory/export", answers=(NDJSON,)),
-    rate="recall",
-    reach="within",
-)
-async def export_memories(call: Call, given: ExportInput) -> Reply[ExportLine]:
-    """Export the memories of an agent, or those of one user.
-
-    An export is meant to be complete, so `all_users` is on by default for a credential that has
-    this permission. For any other it has the general memories.
-    """
-    may_see_all = Permission.ALL_USERS in call.credential.permissions
-    if given.all_users is None and call.user_id is None and may_see_all:
-        call = call.for_user(None, all_users=True)
-    agent = call.agent(given.agent_id)
-    own = agent if agent.user_id is None else agent.for_user(agent.user_id)
-    return Reply(stream=_export_lines(call, own), media_type=NDJSON)
-
-
-async def _export_lines(call: Call, agent: AgentProfile) -> AsyncGenerator[bytes]:
-    call.set_database_caller()  # another task streams the response
-    async for rows in reads.export(call.services.index, agent):
-        call.current(agent.id)  # raises when the credential was revoked meanwhile
-        yield await encode_export(call.services, rows)
-
-
-async def encode_export(services: Services, rows: Sequence[Memory]) -> bytes:
-    """The lines of an export for these memories."""
-    ids = [row.id for row in rows if row.source_id is not None]
-    sources = await services.db.read(source_states, ids) if ids else {}
-    known = await services.db.read(sessions_of, rows) if ids else {}
-    questions = await services.db.read(hints.of_memories, [row.id for row in rows])
-    of_users = [row.id for row in rows if row.user_id is not None]
-    former = await services.db.read(former_ids.of_memories, of_users) if of_users else {}
-    lines = [_export_line(services, row, sources.get(row.id)) for row in rows]
-    for row, line in zip(rows, lines, strict=True):
-        line.session, line.hints = known.get(row.id, UNSET), questions.get(row.id, UNSET)
-        line.former_ids = [*map(id_text, former.get(row.id, ()))] or UNSET
-    return b"".join(encode(line) + b"\n" for line in lines)
-
-
-def _export_line(services: Services, row: Memory, source: SourceState | None) -> ExportLine:
-    # A correction may still be removed, but an import keeps a `superseded_by` for good.
-    corrected_by = _corrected_by(row)
-    if corrected_by is not None:
-        since = None if row.user_id is None else row.superseded_at
-        row = replace(row, superseded_by=None, superseded_at=since)
-    info = memory_info(services, row)
-    line = ExportLine(
-        **stored_fields(info), format=FORMAT, epochs=[row.agent_epoch, row.project_epoch]
-    )
-    line.agent, line.agent_id = info.agent or info.agent_id, id_text(row.agent_id)
-    line.project = None if row.project_id is None else id_text(row.project_id)
-    line.superseded_at, line.dated = info.superseded_at or UNSET, row.dated or UNSET
-    if source is not None:
-        line.source_digest, line.source_visibility = source.digest.hex(), source.visibility.value
-    if row.user_id is not None:
-        line.corrects = [*map(id_text, row.corrects)] or UNSET
-        line.corrected_by = UNSET if corrected_by is None else id_text(corrected_by)
-    return line
-
-
-def _corrected_by(row: Memory) -> MemoryId | None:
-    """Its successor if that is a colleague's, also if the mark is for a former id."""
-    successor = row.superseded_by
-    if successor is None or row.corrected:
-        return successor
-    return None if row.user_id is None or may_own(row.agent_id, successor) else successor
-
-
-@operation(
     Permission.REMEMBER,
     Route("POST", "/api/memory/import", media=NDJSON, max_body=MAX_IMPORT),
     rate="remember",
@@ -394,30 +304,70 @@ async def import_memories(call: Call, given: ImportInput) -> ImportReport:
     if not given.lines:
         raise InvalidInput("the body has no lines")
     store_turns = partial(transcript_import.store, call.services.writing, call.services.sessions)
-    outcomes = await _by_kind(call, given.lines, partial(_store, call), store_turns)
+    others = _related_lines(given.lines)
+    of_memories = {number: line for number, line in given.lines.items() if number not in others}
+    outcomes = await _by_kind(call, of_memories, partial(_store, call), store_turns)
     count_deduped(call, list(outcomes.values()))
     accepted = [
         (done, line)
-        for number, line in given.lines.items()
+        for number, line in of_memories.items()
         if isinstance(done := outcomes[number], RememberResult) and isinstance(line, ImportLine)
     ]
     in_sessions = [(done, line.session) for done, line in accepted if line.session]
     await restore(call.services.sessions, in_sessions)
-    for done, line in accepted:
-        if line.hints and not done.deduped:
-            await restore_hints(call.services.writing, done.memory, line.hints)
     report = _report(call, outcomes)
+    for number, line in others.items():
+        result = await _store_related(call, number, line)
+        if isinstance(result, ImportedLine):
+            _add_result(report, result)
+        else:
+            _add_result(report, _failed_line(number, result), refused=is_refused(result))
+    report.results.sort(key=lambda each: each.line)
     metrics = call.services.metrics.gossip
     # Counts deleted data that was kept from coming back; G9 is the label for imports.
     metrics.resurrection_blocked_total.labels(guard="G9").inc(report.refused)
     return report
 
 
+def _related_lines(lines: Mapping[int, ImportLine | InvalidInput]) -> dict[int, ImportLine]:
+    """The lines that have no memory."""
+    return {
+        number: line
+        for number, line in lines.items()
+        if isinstance(line, ImportLine) and line.format == RELATED_FORMAT
+    }
+
+
+async def _store_related(call: Call, number: int, line: ImportLine) -> ImportedLine | MnemeshError:
+    try:
+        draft = await _checked_related(call, line)
+        is_new = await imported_lines.store_related(call.services.writing, draft)
+    except Unavailable:
+        raise
+    except MnemeshError as error:
+        return error
+    assert line.id is not None
+    return ImportedLine(number, 200, id_text(line.id), version_text(line.version or 0), not is_new)
+
+
+async def _checked_related(call: Call, line: ImportLine) -> Draft:
+    """A line without a memory, as a draft that says whose its rows become."""
+    call.authority.check(call.credential)  # raises when it was revoked meanwhile
+    if line.id is None or line.related is None:
+        raise InvalidInput(f"a line of format {RELATED_FORMAT} needs id and related")
+    if call.credential.bound is None:  # as in `_in_batches`
+        origin = _exported(line).origin(None)
+        await call.services.db.read(
+            earlier_rows.check, call.services.local.scopes.handle_key, origin
+        )
+    return _draft(call, replace(line, format=FORMAT))
+
+
 async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
     context = call.services.writing
     plan = await _plan(call, drafts)
     await rename_sources(context, [one for one in plan.earlier.values() if not one.changes_user])
-    outcomes = await plan.outcomes(partial(remember_batch, context))
+    outcomes = await plan.outcomes(partial(imported_lines.store_memories, context))
     if any(each.exported for each in drafts):
         await replacement.adopt(context)
     for at, each in plan.earlier.items():
@@ -467,21 +417,34 @@ def _past_ttl(call: Call, policy: Policy, row: Memory) -> str | UnsetType:
 
 def _report(call: Call, outcomes: Mapping[int, Outcome]) -> ImportReport:
     policy = call.services.workers.retention.rules.policy()
-    report = ImportReport(len(outcomes), stored=0, deduped=0, refused=0, failed=0, results=[])
-    for number, each in sorted(outcomes.items()):
+    report = ImportReport(0, stored=0, deduped=0, refused=0, failed=0, results=[])
+    for number, each in outcomes.items():
         if isinstance(each, RememberResult):
-            report.deduped += each.deduped
-            report.stored += not each.deduped
             stored = id_text(each.memory.id), version_text(each.memory.hlc), each.deduped
             merged = [*each.merged] or UNSET
             past_ttl = _past_ttl(call, policy, each.memory)
             scrubbed = each.scrubbed or UNSET
-            report.results.append(ImportedLine(number, 200, *stored, merged, past_ttl, scrubbed))
+            _add_result(report, ImportedLine(number, 200, *stored, merged, past_ttl, scrubbed))
         else:
-            report.refused += is_refused(each)
-            report.failed += not is_refused(each)
-            report.results.append(FailedLine(**structs.asdict(failed_item(each)), line=number))
+            _add_result(report, _failed_line(number, each), refused=is_refused(each))
     return report
+
+
+def _failed_line(number: int, error: MnemeshError) -> FailedLine:
+    return FailedLine(**structs.asdict(failed_item(error)), line=number)
+
+
+def _add_result(
+    report: ImportReport, result: ImportedLine | FailedLine, *, refused: bool = False
+) -> None:
+    report.lines += 1
+    report.results.append(result)
+    if isinstance(result, ImportedLine):
+        report.deduped += result.deduped
+        report.stored += not result.deduped
+    else:
+        report.refused += refused
+        report.failed += not refused
 
 
 class CheckedImport(Result):
@@ -507,15 +470,29 @@ async def check_import(call: Call, given: CheckImportInput) -> CheckedImport:
     )
     store = partial(_check, call, usages)
     check_turns = partial(_check_transcript, call, usages)
-    outcomes = await _by_kind(call, dict(enumerate(given.lines)), store, check_turns)
+    lines = dict(enumerate(given.lines))
+    others = _related_lines(lines)
+    of_memories = {number: line for number, line in lines.items() if number not in others}
+    outcomes = await _by_kind(call, of_memories, store, check_turns)
     usage = [
         QuotaUsage(scope.kind.value, id_text(scope.id), count, size)
         for scope, (count, size) in usages.amounts().items()
     ]
     limit = tokens_read(call.services.index.embedder)
     policy = call.services.workers.retention.rules.policy()
-    results = [_checked_line(call, policy, each) for each in outcomes.values()]
-    return CheckedImport(results, usage, limit or UNSET)
+    results = {number: _checked_line(call, policy, each) for number, each in outcomes.items()}
+    results |= {number: await _check_related(call, line) for number, line in others.items()}
+    return CheckedImport([results[number] for number in lines], usage, limit or UNSET)
+
+
+async def _check_related(call: Call, line: ImportLine) -> CheckedLine | ErrorBody:
+    try:
+        await _checked_related(call, line)
+    except Unavailable:
+        raise
+    except MnemeshError as error:
+        return failed_item(error)
+    return CheckedLine(200, deduped=False)
 
 
 def _checked_line(call: Call, policy: Policy, outcome: Outcome) -> CheckedLine | ErrorBody:
@@ -649,7 +626,15 @@ def _exported(line: ImportLine) -> ExportedMemory:
 def _draft(call: Call, line: ImportLine) -> Draft:
     """The memory to store, without the exported idempotency key, which belongs to a request."""
     if line.format not in (None, FORMAT):
-        raise InvalidInput(f"format {line.format} is unknown; this node reads {FORMAT}")
+        raise InvalidInput(
+            f"format {line.format} is unknown; this node reads {FORMAT} and {RELATED_FORMAT}"
+        )
+    may_modify = Permission.MODIFY in call.credential.permissions
+    if line.related is not None and line.related.changes_graph and not may_modify:
+        raise AccessDenied(
+            "the knowledge graph needs the permission 'modify', "
+            f"which role '{call.credential.role}' lacks"
+        )
     check_hints(line.hints or ())
     call = call.for_user(line.to_user)
     if line.from_user is not None and line.to_user is None:
@@ -681,9 +666,16 @@ def _draft(call: Call, line: ImportLine) -> Draft:
             previous_source_ids=tuple(line.previous_source_ids or ()),
             file_tags=tuple(line.file_tags or ()),
             restores=line.restore,
+            attached=imported_lines.attached(None, line.hints or (), scrub=False),
         )
     # An export is a copy of what was stored, and stays one.
-    return replace(draft, idempotency_key=None, exported=_exported(line), scrub=bool(line.scrub))
+    return replace(
+        draft,
+        idempotency_key=None,
+        exported=_exported(line),
+        scrub=bool(line.scrub),
+        attached=imported_lines.attached(line.related, line.hints or (), scrub=bool(line.scrub)),
+    )
 
 
 def _check_owner(call: Call, line: ImportLine) -> None:

@@ -114,6 +114,8 @@ class Draft:
     """The actor recorded in the history."""
     exported: ExportedMemory | None = None
     """Set for a line of an export; only `remember_batch` accepts it."""
+    attached: object = None
+    """What an import stores after the memory, such as its history; the writer ignores it."""
     previous_source_ids: tuple[str, ...] = ()
     """Source ids under which an earlier import may have stored it; see `earlier_imports`."""
     file_tags: tuple[str, ...] = ()

@@ -20,7 +20,7 @@ from node.api.inputs import Id, Input, NodeName, SequenceNumber, StorableText
 from node.api.operation import Call, operation
 from node.api.results import encode
 from node.api.route import MAX_IMPORT, NDJSON, ZIP, Reply, Route
-from node.memory.operations.transfer import ExportLine
+from node.memory.operations.exports import ExportLine
 from node.privacy import copy_page
 from node.privacy.mentions import Mentions
 from node.privacy.operations import reach

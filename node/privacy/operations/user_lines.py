@@ -10,7 +10,7 @@ from cachetools import FIFOCache
 from erasure import user_records, users
 from erasure.offline.glossary import TIERS
 from node.api.results import JsonObject, Result, encode
-from node.memory.operations.transfer import encode_export
+from node.memory.operations.exports import encode_export
 from node.privacy import asks
 from node.services import Services
 from storage.errors import Conflict, InvalidInput
@@ -45,13 +45,13 @@ class UserRecord(Result):
 
 async def memory_lines(services: Services, ids: Sequence[MemoryId]) -> bytes:
     """The lines for those of the memories that are live or restricted."""
-    rows = await services.db.read(_exportable, list(ids))
-    return await encode_export(services, rows) if rows else b""
+    rows = await services.db.read(exportable, list(ids))
+    return await encode_export(services, rows, {}) if rows else b""
 
 
 async def records_of(tx: Tx, tier: TableTier, rids: list[str], user_id: str) -> list[UserRecord]:
     if tier.name == "pg.memories":
-        exported = {row.id.hex() for row in await _exportable(tx, [*map(bytes.fromhex, rids)])}
+        exported = {row.id.hex() for row in await exportable(tx, [*map(bytes.fromhex, rids)])}
         rids = [each for each in rids if each not in exported]
     found = await user_records.read(tx, tier, rids, user_id)
     return [UserRecord(tier.name, TIERS[tier.name], each) for each in found]
@@ -134,7 +134,7 @@ async def _visible_scopes(tx: Tx, whose: TextFilter, within: Within) -> list[Use
     return [UserScope.of(each, whose.user_id) for each in sorted(owners, key=lambda one: one.id)]
 
 
-async def _exportable(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
+async def exportable(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
     erased = await tombstones.existing(tx, ids)
     restricted = await restrictions.among(tx, ids)
     return [

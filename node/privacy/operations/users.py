@@ -6,7 +6,7 @@ The id is always in the request's body, never in its path, which proxies log.
 from __future__ import annotations
 
 import secrets
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, cast
 
@@ -27,7 +27,7 @@ from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, Time, encode
 from node.api.route import NDJSON, Reply, Route
 from node.memory.forget import MAX_IDS
-from node.memory.operations.transfer import ExportLine
+from node.memory.operations.exports import ExportLine, export_lines
 from node.privacy import asks, restriction
 from node.privacy.members import ask_holdings
 from node.privacy.operations import reach
@@ -58,16 +58,17 @@ from node.privacy.operations.leftovers import with_leftovers
 from node.privacy.operations.names import key_holder_names
 from node.privacy.operations.reach import NodeReached
 from node.privacy.operations.results import begun_erasure
-from node.privacy.operations.user_lines import UserRecord, memory_lines, records_of
+from node.privacy.operations.user_lines import UserRecord, exportable, records_of
 from node.privacy.operations.waiting import await_erasures
 from node.privacy.periods import reported_periods
 from node.privacy.spellings import other_spellings
 from node.privacy.viewers import find_viewers
 from storage.errors import Conflict, InvalidInput, ScopeErased
-from storage.model import MemoryId, Scope, ScopeKind, id_text, iso_time
+from storage.model import Memory, MemoryId, Scope, ScopeKind, id_text, iso_time
 from storage.postgres.pool import Tx
 from storage.rows.deletion import holdings, user_scopes
 from storage.rows.deletion.holdings import PeerCopies
+from storage.rows.knowledge import related_rows
 from storage.rows.privacy import restrictions
 from storage.rows.privacy.personal_texts import TextFilter
 from storage.user_scope import UserScope
@@ -425,12 +426,25 @@ async def export_user(call: Call, given: ExportUserInput) -> Reply[ExportLine]:
     scopes = await _exported_scopes(call, given)
     ids = [one for user in scopes for one in await db.read(_memory_ids, user)]
 
+    graphs = [
+        graph
+        for user in scopes
+        for graph in await db.read(related_rows.graphs_of_user, given.user_id, user.owner.id)
+    ]
+    own = set(ids)
+
+    async def pages() -> AsyncIterator[list[Memory]]:
+        for start in range(0, len(ids), MAX_IDS):
+            yield await db.read(exportable, ids[start : start + MAX_IDS])
+
+    async def leaving(tx: Tx, wanted: list[MemoryId]) -> list[Memory]:
+        return await exportable(tx, [each for each in wanted if each in own])
+
     async def lines() -> AsyncGenerator[bytes]:
         call.set_database_caller()  # another task streams the response
-        for start in range(0, len(ids), MAX_IDS):
+        async for found in export_lines(call.services, pages(), graphs, leaving):
             call.authority.check(call.credential)  # raises when it was revoked meanwhile
-            if found := await memory_lines(call.services, ids[start : start + MAX_IDS]):
-                yield found
+            yield found
 
     return Reply(stream=lines(), media_type=NDJSON)
 

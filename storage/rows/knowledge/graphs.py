@@ -7,11 +7,12 @@ general one, but changes only the user's, so nothing that a user says can reach 
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 
-from storage.model import AgentId, Viewer
+from storage.model import AgentId, ProjectId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.deletion.scopes import Epochs
@@ -80,17 +81,48 @@ async def lock(tx: Tx, viewer: Viewer, epochs: Epochs) -> OpenGraphs:
 
     `epochs` are the current ones of the agent and its project. Inserts their graph if missing.
     """
+    current = await _lock_current(tx, viewer.agent_id, viewer.project, viewer.user_id, epochs)
+    return OpenGraphs(Graphs(tuple({current, *await own(tx, viewer)})), current)
+
+
+async def lock_for_import(
+    tx: Tx,
+    agent_id: AgentId,
+    project_id: ProjectId | None,
+    user_id: UserId | None,
+    epochs: Epochs,
+    projects: Sequence[ProjectId],
+    *,
+    confined: bool,
+) -> OpenGraphs:
+    """`lock` for an agent that need not be on this node yet; `projects` are the node's."""
+    current = await _lock_current(tx, agent_id, project_id, user_id, epochs)
+    ((ids, _),) = await tx.fetch(
+        SQL.open_graphs,
+        agent_id=agent_id,
+        project_id=project_id,
+        projects=projects,
+        confined=confined,
+        user_id=user_id,
+        general=user_id is None,
+    )
+    return OpenGraphs(Graphs(tuple({current, *ids})), current)
+
+
+async def _lock_current(
+    tx: Tx, agent_id: AgentId, project_id: ProjectId | None, user_id: UserId | None, epochs: Epochs
+) -> int:
     current = {
-        "agent_id": viewer.agent_id,
-        "project_id": viewer.project,
+        "agent_id": agent_id,
+        "project_id": project_id,
         "agent_epoch": epochs.agent,
         "project_epoch": epochs.project,
-        "user_id": viewer.user_id,
+        "user_id": user_id,
     }
     await tx.execute(SQL.ensure_graph, **current)
     rows = await tx.fetch(SQL.lock_graphs, **current)
-    (newest,) = (row["graph_id"] for row in rows if row["is_current"])
-    return OpenGraphs(Graphs(tuple({newest, *await own(tx, viewer)})), newest)
+    (newest,) = (int(row["graph_id"]) for row in rows if row["is_current"])
+    return newest
 
 
 async def lock_user(tx: Tx, agent_id: AgentId, user_id: UserId | None) -> None:

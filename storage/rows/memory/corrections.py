@@ -88,6 +88,14 @@ async def unnamed(tx: Tx, now: datetime) -> dict[MemoryId, list[MemoryId]]:
     return found
 
 
+async def confirm_arrived(tx: Tx, rows: Sequence[Memory]) -> None:
+    """Let the corrections that an import or a move has brought be undone, as at their origin."""
+    ids = {name for row in rows for name in row.corrects}
+    ids |= {row.id for row in rows if row.superseded_by is not None}
+    if ids:
+        await tx.execute(SQL.confirm_arrived, ids=sorted(ids))
+
+
 async def set_names(tx: Tx, memory_id: MemoryId, names: Sequence[MemoryId]) -> None:
     """Change what a memory names, without a new version."""
     await tx.execute(SQL.set_names, id=memory_id, names=list(names) or None)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import datetime
 from typing import Annotated, Final
 
@@ -126,6 +126,12 @@ async def drop_texts(tx: Tx, agent_id: AgentId) -> None:
     await tx.execute(SQL.drop_texts, agent_id=agent_id)
 
 
-async def complete_arrived(tx: Tx, ids: Sequence[MemoryId]) -> None:
-    """Work out what a move does not carry: why rows are deleted, and the order of a chat."""
-    await tx.execute(SQL.complete_arrived, ids=list(ids))
+async def deletion_causes(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, str]:
+    """Why those of the memories that are soft-deleted were."""
+    rows = await tx.fetch(SQL.deletion_causes, ids=list(ids))
+    return {row["id"]: row["deleted_cause"] for row in rows}
+
+
+async def complete_arrived(tx: Tx, causes: Mapping[MemoryId, str | None]) -> None:
+    """Give rows that have arrived the cause of their deletion, and work out the order of a chat."""
+    await tx.execute(SQL.complete_arrived, ids=[*causes], causes=[*causes.values()])

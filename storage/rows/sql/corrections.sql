@@ -70,6 +70,12 @@ WHERE o.superseded_by IS NOT NULL AND NOT o.corrected AND NOT o.replaced AND o.k
   AND NOT EXISTS (SELECT FROM derived_memories d WHERE d.memory_id = o.id OFFSET 0)
 ORDER BY o.superseded_at, o.first_hlc;
 
+-- name: confirm_arrived
+-- Note that memories came here superseded by a successor of their agent that names them.
+UPDATE memories o SET replaced = true
+WHERE o.id = ANY (:ids::bytea[]) AND NOT o.replaced AND NOT o.corrected AND EXISTS (
+    SELECT FROM memories c WHERE c.id = o.superseded_by AND c.agent_id = o.agent_id AND o.id::bytea = ANY (c.corrects) OFFSET 0);
+
 -- name: set_names
 -- Change what a memory names; its version stays.
 UPDATE memories SET corrects = :names WHERE id = :id;

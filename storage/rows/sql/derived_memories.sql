@@ -59,13 +59,14 @@ SELECT memory_id FROM found ORDER BY memory_id;
 -- which the language model may have found again in the text that it quotes.
 SELECT DISTINCT m.id FROM derived_memories d
 JOIN memories m ON m.id = d.memory_id AND m.deleted_cause = 'source'
-CROSS JOIN LATERAL (SELECT h.id FROM memory_history h WHERE h.memory_id = m.id AND h.event = 'deleted'
+CROSS JOIN LATERAL (SELECT h.id, h.created_at FROM memory_history h WHERE h.memory_id = m.id AND h.event = 'deleted'
                     ORDER BY h.id DESC LIMIT 1) deletion
 WHERE d.source_id = ANY (:ids::bytea[])
   AND NOT EXISTS (SELECT FROM derived_memories s
                   WHERE s.memory_id = m.id AND NOT EXISTS (SELECT FROM live_rows l WHERE l.id = s.source_id))
   AND NOT EXISTS (SELECT FROM derived_memories s JOIN memory_history h ON h.memory_id = s.source_id
-                  WHERE s.memory_id = m.id AND h.id > deletion.id AND h.event = 'updated' AND h.old_content IS NOT NULL)
+                  WHERE s.memory_id = m.id AND (h.created_at, h.id) > (deletion.created_at, deletion.id)
+                    AND h.event = 'updated' AND h.old_content IS NOT NULL)
   AND CASE
       WHEN m.type <> 'summary' THEN NOT EXISTS (
           SELECT FROM derived_memories own

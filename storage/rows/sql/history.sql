@@ -15,14 +15,15 @@ FROM memories WHERE id = ANY (:ids::bytea[]) ORDER BY id;
 -- Events of a memory after a (time, number within that time) cursor, oldest first; none for a
 -- restricted memory. Ids are not returned, since they would reveal the event counts of all agents.
 -- A legal hold keeps the texts of a memory with a tombstone, and the values that release 0.7 recorded for an item;
--- they are not returned.
+-- they are not returned. Nor is the arrival of a memory that brought its history along.
 SELECT memory_id, agent_id, project_id, user_id, event,
        CASE WHEN cause IS NULL AND NOT is_item THEN old_content END AS old_content,
        CASE WHEN cause IS NULL AND NOT is_item THEN new_content END AS new_content, changed_by,
        CASE WHEN cause IS DISTINCT FROM 'erase' THEN reason END AS reason,
        metadata::text AS metadata, created_at, number
 FROM (SELECT *, row_number() OVER (PARTITION BY created_at ORDER BY id) AS number
-      FROM memory_history WHERE memory_id = :memory_id AND NOT is_restricted(ARRAY[:memory_id::bytea])) e,
+      FROM memory_history
+      WHERE memory_id = :memory_id AND NOT metadata ? 'arrived' AND NOT is_restricted(ARRAY[:memory_id::bytea])) e,
      (SELECT min(cause) AS cause FROM tombstones WHERE memory_id = :memory_id) t,
      (SELECT EXISTS (SELECT FROM memories WHERE id = :memory_id AND source_type = 'store-item') AS is_item) i
 WHERE (created_at, number) > (:time::timestamptz, :number::bigint)

@@ -68,10 +68,16 @@ SELECT mark AS place, mark, max(stamp) AS stamp, max(expires_at) AS expires_at F
 WHERE (agent_mark = :agent_mark OR mark = ANY (:given::bytea[])) AND mark > coalesce(:after::bytea, '')
 GROUP BY mark ORDER BY mark LIMIT :limit;
 
+-- name: deletion_causes
+-- Why memories were soft-deleted.
+SELECT id, deleted_cause FROM memories WHERE id = ANY (:ids::bytea[]) AND deleted_cause IS NOT NULL;
+
 -- name: complete_arrived
--- Give rows that came with their agent the cause of their deletion, as far as `updated_by` tells it. The items of a
--- chat are put only once.
+-- Give rows that came with their agent the cause of their deletion. For a file without causes, `updated_by` may tell it.
+-- The items of a chat are put only once.
 UPDATE memories SET
-    deleted_cause = CASE WHEN deleted_at IS NULL THEN NULL WHEN updated_by = 'retention policy' THEN 'rule' ELSE 'unknown' END,
+    deleted_cause = CASE WHEN deleted_at IS NULL THEN NULL ELSE coalesce(
+        (:causes::text[])[array_position(:ids::bytea[], id::bytea)],
+        CASE WHEN updated_by = 'retention policy' THEN 'rule' ELSE 'unknown' END) END,
     put_hlc = CASE WHEN is_chat_item(source_type, scope_label) THEN first_hlc END
 WHERE id = ANY (:ids::bytea[]) AND (deleted_at IS NOT NULL OR is_chat_item(source_type, scope_label));

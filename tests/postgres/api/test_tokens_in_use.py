@@ -12,6 +12,7 @@ import trio
 
 from erasure import driver
 from mnemesh.client import Refused
+from node.knowledge import imported_lines
 from node.memory import forget
 from node.memory.operations import transfer
 from storage.model import ReadPolicy
@@ -276,7 +277,9 @@ async def test_a_revoked_token_ends_a_running_deletion_and_import(
 
         return run
 
-    monkeypatch.setattr(transfer, "remember_batch", revoking(transfer.remember_batch, "tok_import"))
+    monkeypatch.setattr(
+        imported_lines, "remember_batch", revoking(imported_lines.remember_batch, "tok_import")
+    )
     importing = edge.token("agent", {"agent": "ann"}, id="tok_import")
     lines = "\n".join(json.dumps({"content": f"text {n}"}) for n in range(3))
     headers = {"Content-Type": "application/x-ndjson"}

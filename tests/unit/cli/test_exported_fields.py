@@ -3,7 +3,8 @@
 from dataclasses import fields
 
 from node.importing.parsers.record import EXPORTED
-from node.memory.operations.transfer import ExportLine, ImportLine
+from node.memory.operations.exports import ExportLine
+from node.memory.operations.transfer import ImportLine
 
 
 def test_no_field_of_an_export_is_lost_on_the_way() -> None:

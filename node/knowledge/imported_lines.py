@@ -1,0 +1,184 @@
+"""Stores imported memories together with what their lines say of history, sources and hints.
+
+A claim or a summary is stored only after its sources, and is never more visible than they are here.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+from uuid import UUID
+
+from msgspec import structs
+
+from node.knowledge.importing import find_memories, store_imported
+from node.memory.context import WriteContext
+from node.memory.forget import forget
+from node.memory.writing.drafts import Draft
+from node.memory.writing.remember import remember_batch
+from node.memory.writing.writer import Outcome, RememberResult
+from storage.errors import MnemeshError, Tombstoned, Unavailable
+from storage.model import MemoryId, Visibility
+from storage.postgres.pool import Tx
+from storage.rows.knowledge import related_rows
+from storage.rows.knowledge.related import Hints, Related
+from storage.rows.knowledge.related_rows import Found, Owner
+from storage.rows.memory import former_ids
+
+
+class Attached(NamedTuple):
+    """The `attached` of an imported draft."""
+
+    related: Related
+    hints: Sequence[str]
+
+
+def attached(related: Related | None, hints: Sequence[str], *, scrub: bool) -> Attached | None:
+    """What a line has besides its memory. With `scrub`, earlier texts and quotes are left out."""
+    if related is not None and scrub:
+        related = structs.replace(related, history=[], proposals=[], link_events=[])
+    return Attached(related or Related(), hints) if related is not None or hints else None
+
+
+def _owner(draft: Draft) -> Owner:
+    return Owner(draft.agent_id, draft.project_id, draft.user_id)
+
+
+def _sources(draft: Draft) -> set[UUID]:
+    """The exported memories that a draft was derived from."""
+    if not isinstance(draft.attached, Attached):
+        return set()
+    return {each.source_id for each in draft.attached.related.sources if each.place == "export"}
+
+
+async def store_related(context: WriteContext, draft: Draft) -> bool:
+    """Store a line that has no memory; returns whether any of its rows was new."""
+    assert draft.exported is not None
+    assert isinstance(draft.attached, Attached)
+    owner = _owner(draft)
+    origins = [draft.exported.origin(owner)]
+    rows = draft.attached.related
+    return (await store_imported(context, owner, rows, origins, confined=draft.confined)).has_new
+
+
+async def store_memories(context: WriteContext, drafts: Sequence[Draft]) -> list[Outcome]:
+    """`remember_batch` for the drafts of an import."""
+    outcomes: list[Outcome] = []
+    for group in _independent(drafts):
+        ready = await _below_sources(context, group)
+        done = await remember_batch(context, [*ready.values()]) if ready else []
+        found = dict(zip(ready, done, strict=True))
+        stored = {at: (ready[at], x) for at, x in found.items() if isinstance(x, RememberResult)}
+        await _link_copies(context, [*stored.values()])
+        found |= await _attach(context, stored)
+        outcomes += [
+            found.get(at) or Tombstoned("its source was deleted here, or was not imported")
+            for at in range(len(group))
+        ]
+    return outcomes
+
+
+def _independent(drafts: Sequence[Draft]) -> Iterator[list[Draft]]:
+    """The drafts in their order, in groups that have no draft together with its source."""
+    group: list[Draft] = []
+    ids: set[MemoryId] = set()
+    for draft in drafts:
+        if any(source.bytes in ids for source in _sources(draft)):
+            yield group
+            group = []
+            ids = set()
+        group.append(draft)
+        if draft.exported is not None:
+            ids.add(draft.exported.id)
+    yield group
+
+
+async def _below_sources(context: WriteContext, drafts: Sequence[Draft]) -> dict[int, Draft]:
+    """By position, the drafts whose sources are here; private if one of those is not global."""
+    wanted: dict[Owner, set[UUID]] = defaultdict(set)
+    for draft in drafts:
+        if sources := _sources(draft):
+            wanted[_owner(draft)] |= sources
+
+    async def find(tx: Tx) -> dict[Owner, dict[UUID, Found]]:
+        return {owner: await find_memories(tx, owner, ids) for owner, ids in wanted.items()}
+
+    found = await context.db.transact(find) if wanted else {}
+    ready = {}
+    for at, draft in enumerate(drafts):
+        here = [found[_owner(draft)].get(each) for each in _sources(draft)]
+        if all(here):
+            is_wider = draft.visibility is Visibility.GLOBAL and not all(
+                x and x.is_global for x in here
+            )
+            ready[at] = replace(draft, visibility=Visibility.PRIVATE) if is_wider else draft
+    return ready
+
+
+async def _link_copies(
+    context: WriteContext, stored: Sequence[tuple[Draft, RememberResult]]
+) -> None:
+    """Let rows that name an exported memory find what stands for it here."""
+    stand_ins: dict[MemoryId, list[MemoryId]] = defaultdict(list)
+    of_users: dict[MemoryId, MemoryId] = {}
+    for draft, result in stored:
+        original, memory = draft.exported, result.memory
+        if original is None:
+            continue
+        if not original.is_same(memory):
+            stand_ins[memory.id].append(original.copy_id(*_owner(draft)))
+        if memory.user_id is not None and memory.source_type == "turn" and context.graph_owners:
+            of_users[original.id] = memory.id
+    if stand_ins:
+        await context.db.transact(former_ids.store, stand_ins)
+    if of_users:
+        await context.db.transact(related_rows.follow_borrowed, of_users)
+
+
+async def _attach(
+    context: WriteContext, stored: dict[int, tuple[Draft, RememberResult]]
+) -> dict[int, Outcome]:
+    """Store the attached rows; returns the errors by position."""
+    by_owner: dict[Owner, dict[int, Related]] = defaultdict(dict)
+    for at, (draft, result) in stored.items():
+        if isinstance(draft.attached, Attached):
+            rows = draft.attached.related
+            if draft.attached.hints and not result.deduped:
+                hints = Hints(memory_id=UUID(bytes=result.memory.id), hints=[*draft.attached.hints])
+                rows = structs.replace(rows, hints=[hints])
+            by_owner[_owner(draft)][at] = rows
+    errors: dict[int, Outcome] = {}
+    for owner, of_owner in by_owner.items():
+        rows = Related()
+        for each in of_owner.values():
+            rows.add(each)
+        try:
+            gone = await _store_attached(context, owner, rows, stored[min(of_owner)][0])
+        except Unavailable:
+            raise
+        except MnemeshError as error:
+            errors |= dict.fromkeys(of_owner, error)
+        else:
+            lost = [at for at in of_owner if stored[at][1].memory.id in gone]
+            errors |= dict.fromkeys(lost, Tombstoned("its source was deleted"))
+    return errors
+
+
+async def _store_attached(
+    context: WriteContext, owner: Owner, rows: Related, draft: Draft
+) -> Sequence[MemoryId]:
+    """Returns the memories that it forgot, since their source went while they were stored.
+
+    The history comes last and by itself: if a quota refuses it, claims still have their sources.
+    """
+    gone: Sequence[MemoryId] = ()
+    of_graph = structs.replace(rows, history=[], readings=[])
+    if of_graph.kinds():
+        gone = (await store_imported(context, owner, of_graph, confined=draft.confined)).orphans
+    if gone and (agent := context.agents.get(owner.agent_id)):
+        await forget(context, agent.for_user(owner.user_id), gone, actor=draft.actor)
+    if rows.history or rows.readings:
+        await store_imported(context, owner, Related(history=rows.history, readings=rows.readings))
+    return gone

@@ -22,6 +22,7 @@ from storage.errors import Conflict, NotHome
 from storage.identity.keyring import KeyStore
 from storage.model import AgentId, Scope, ScopeKind, Visibility, selection_of
 from storage.user_scope import UserScope
+from tests.support.agent_calls import Caller
 from tests.support.erasure_nodes import request
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
@@ -298,3 +299,33 @@ async def test_a_file_with_stamps_of_the_future_changes_nothing(town: Town) -> N
         await adopted(b, [first, json.dumps(changed).encode()])
     assert await b.value("SELECT count(*) FROM memories WHERE kind = 'cell'") == 0
     assert await adopted(b, [first, line]) is not None
+
+
+async def test_the_graph_moves_without_what_is_erased_and_leaves_the_old_home(town: Town) -> None:
+    a, b = [await town.node(name) for name in "ab"]
+    project = await town.join("p", a, b)
+    writer = await a.agent("writer", ROSES, project)
+    ann = Caller(a.services, "writer", "ann")
+    claim = {"entity": "The user", "aspect": "health", "claim": "drug", "value": "takes lithium"}
+    note = await ann.note("I take lithium", claim)
+    await ann("modify", id=note, content="I take lithium daily")
+    await ann("delete", id=note)
+    await ann.of("bob").change("create_entity", name="Clinic")
+    await until(partial(_is_taken, b, writer.id), "b has the card")
+    lines = await moved(a, writer, b)
+    user = UserScope.of(Scope(ScopeKind.PROJECT, project), "bob")
+    begun = await requests.erase(a.services.erasure, request(user))
+    await erasing(a, b)
+    await closed(a, begun.erasure_id)
+    await adopted(b, lines)
+
+    ann = Caller(b.services, "writer", "ann")
+    assert await ann.of("bob").names() == []
+    await ann("recover", id=note)
+    assert await ann.texts() == {"I take lithium daily", "takes lithium"}
+    before = await ann.answers()
+    await until(partial(_has_left, a, writer.id), "a does not keep the key")
+    assert await a.value("SELECT count(*) FROM graphs") == 0
+
+    await adopted(a, await moved(b, writer, a))
+    assert await Caller(a.services, "writer", "ann").answers() == before

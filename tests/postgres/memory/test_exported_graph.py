@@ -1,0 +1,231 @@
+"""An export has history and the knowledge graph, and an import brings back nothing that is gone."""
+
+from __future__ import annotations
+
+import json
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+from click.testing import CliRunner
+
+from node.access.authority import Credential
+from node.access.tokens import Permission
+from node.cli.importing import run
+from node.cli.main import cli
+from node.knowledge import exporting
+from storage.rows.knowledge import related_rows
+from storage.table_registry import GRAPH_TABLES
+from tests.support.agent_calls import Caller, Json
+from tests.support.services import Edge, edge, served
+
+__all__ = ["edge", "served"]
+
+pytestmark = pytest.mark.postgres
+
+NOTE = "I take lithium from Drugco"
+MEDICATION = {"entity": "The user", "aspect": "health", "claim": "medication"}
+LINK = {"source_entity": "The user", "link_type": "uses", "target_entity": "Drugco"}
+
+
+async def agents(edge: Edge, user: str | None = "ann") -> tuple[Caller, Caller]:
+    for name in ("giver", "taker"):
+        await edge.world.agent(name)
+    return Caller(edge.services, "giver", user), Caller(edge.services, "taker", user)
+
+
+async def tell(agent: Caller, **fields: Any) -> str:
+    return await agent.note(NOTE, MEDICATION | {"value": "takes lithium"}, links=[LINK], **fields)
+
+
+def errors(report: Json) -> list[str]:
+    return [each["error"] for each in report["results"] if "error" in each]
+
+
+def test_every_table_of_the_graph_is_exported() -> None:
+    read = " ".join(getattr(related_rows.SQL, f"read_{x}").text for x in related_rows._ROWS)
+    assert {table for table in GRAPH_TABLES if f"FROM {table} " not in read.replace("\n", " ")} <= {
+        "entity_communities"  # detected again
+    }
+
+
+@pytest.mark.parametrize("user", [None, "ann"])
+async def test_forgetting_an_imported_text_takes_its_facts(edge: Edge, user: str | None) -> None:
+    giver, taker = await agents(edge, user)
+    await tell(giver)
+    assert not errors(await taker.take(await giver.export()))
+    assert await taker.answers() == await giver.answers()
+    await taker("forget", id=await taker.id_of(NOTE))
+    assert (await taker.texts(), await taker.names()) == (set(), [])
+    assert await giver.texts() == {NOTE, "takes lithium"}
+
+
+@pytest.mark.parametrize("removal", ["forget", "delete"])
+async def test_the_facts_of_a_removed_text_stay_out(edge: Edge, removal: str) -> None:
+    giver, taker = await agents(edge)
+    await tell(giver)
+    lines = await giver.export()
+    await taker.take(lines[:1])
+    await taker(removal, id=await taker.id_of(NOTE))
+    assert (await taker.take(lines))["refused"] == 2
+    assert (await taker.texts(), await taker.names()) == (set(), [])
+    assert (await taker("list_proposals"))["items"] == []
+
+
+async def test_an_agent_does_not_get_back_what_it_forgot_since_its_export(edge: Edge) -> None:
+    giver, _ = await agents(edge)
+    note = await tell(giver)
+    await giver.change("create_entity", name="Harbour")
+    await giver.change("create_entity_alias", entity="Harbour", alias="Port")
+    lines = await giver.export()
+    assert (await giver.take(lines))["stored"] == 0
+    await giver("forget", id=note)
+    (alias,) = (await giver("list_aliases", entity="Harbour"))["items"]
+    await giver.change("archive_entity_alias", entity="Harbour", alias_id=alias["id"])
+    before = await giver.answers()
+    assert (await giver.take(lines))["stored"] == 0
+    assert await giver.answers() == before
+
+
+@pytest.mark.slow
+async def test_the_graph_of_an_erased_user_stays_out(served: Edge) -> None:
+    giver, taker = await agents(served)
+    await giver.change("create_link", **LINK)
+    lines = await giver.export()
+    assert (await taker.take(lines))["stored"] == 1
+    await taker("erase_user", basis="contract")
+    assert (await taker.take(lines))["refused"] == 1
+    assert await taker.names() == []
+
+
+async def test_an_export_has_nothing_of_others_or_of_deleted_texts(edge: Edge) -> None:
+    ann, colleague = await agents(edge)
+    await ann.note("I like tea", MEDICATION | {"value": "drinks tea"})
+    await ann("delete", id=await tell(ann))
+    for other in (ann.of("bob"), ann.of(None), colleague):
+        await tell(other)
+        await other.change("create_entity", name="Drugstore")
+    text = json.dumps(await ann.export()).lower()
+    assert "drinks tea" in text
+    assert "lithium" not in text
+    assert "drug" not in text
+    assert "bob" not in json.dumps(await ann.of(None)("export_memories", all_users=False))
+
+
+async def test_a_guest_s_graph_joins_that_of_the_account(edge: Edge) -> None:
+    account, _ = await agents(edge)
+    guest = account.of("guest")
+    await account.note("I walk daily", MEDICATION | {"claim": "sport", "value": "walks"})
+    await tell(guest)
+    for _ in range(2):
+        assert not errors(await account.take(await guest.export(), to_user="ann", from_user="guest"))
+        assert await account.names() == ["Drugco", "The user"]
+    slot = {"entity": "The user", "aspect": "health", "claim_key": "medication"}
+    await account.change("set_claim_value", **slot, value="takes nothing")
+    assert await account.texts() == {"I walk daily", "walks", NOTE, "takes nothing"}
+    await account("forget", id=await account.id_of(NOTE))
+    assert "lithium" not in json.dumps(await account.export())
+
+
+async def test_facts_follow_an_equal_text_that_was_there_before(edge: Edge) -> None:
+    giver, taker = await agents(edge, None)
+    await tell(giver)
+    own = await taker.note(NOTE)
+    for line in await giver.export():
+        assert not errors(await taker.take([line]))
+    assert await taker.texts() == {NOTE, "takes lithium"}
+    await taker("forget", id=own)
+    assert (await taker.texts(), await taker.names()) == (set(), [])
+
+
+async def test_facts_are_private_if_their_text_has_become_so(edge: Edge) -> None:
+    giver, taker = await agents(edge, None)
+    await tell(giver)
+    lines = await giver.export()
+    await taker.take(lines[:1])
+    await taker("modify", id=await taker.id_of(NOTE), visibility="private")
+    await taker.take(lines)
+    assert [each["visibility"] for each in await taker.memories()] == ["private"] * 2
+    assert await taker.names() == ["Drugco", "The user"]
+    assert await taker.of("customer").names() == []
+
+
+async def test_a_long_history_takes_several_lines(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(exporting, "PART_BYTES", 300)
+    giver, taker = await agents(edge)
+    note = await tell(giver)
+    for number in range(6):
+        edge.world.now[0] += timedelta(seconds=1)
+        await giver("modify", id=note, content=f"{NOTE}, {number} times")
+    lines = await giver.export()
+    assert sum("history" in line.get("related", ()) for line in lines) > 2
+    await taker.take(lines)
+    assert (await taker.take(lines))["stored"] == 0
+    assert await taker.answers() == await giver.answers()
+
+
+async def test_an_officer_s_export_has_the_graph(edge: Edge) -> None:
+    giver, taker = await agents(edge)
+    await tell(giver)
+    await tell(giver.of("bob"))
+    lines = await giver("export_user")
+    assert {line["user_id"] for line in lines} == {"ann"}
+    await taker.take(lines)
+    assert await taker.answers() == await giver.answers()
+
+
+async def test_the_graph_needs_the_permission_to_change_it(edge: Edge) -> None:
+    giver, taker = await agents(edge)
+    await giver.change("create_link", **LINK)
+    taker.credential = Credential("t", "writer", frozenset({Permission.REMEMBER}), "all")
+    (error,) = errors(await taker.take(await giver.export()))
+    assert "needs the permission 'modify'" in error
+
+
+@pytest.mark.parametrize(
+    ("kind", "change", "cause"),
+    [
+        ("entities", {"name": "a\0"}, "related"),
+        ("entities", {"id": "7"}, "$.entities[0].id"),
+        ("links", {"strength": 2}, "$.links[0].strength"),
+        ("proposals", {"payload": "[]"}, "payload is not"),
+    ],
+)
+async def test_a_damaged_row_is_named(edge: Edge, kind: str, change: Json, cause: str) -> None:
+    giver, taker = await agents(edge)
+    await giver.change("create_link", **LINK)
+    (line,) = await giver.export()
+    line["related"][kind][0] |= change
+    (error,) = errors(await taker.take([line]))
+    assert cause in error
+    assert await taker.names() == []
+
+
+@pytest.mark.slow
+async def test_the_commands_carry_a_graph_in_many_requests(
+    served: Edge, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(run, "BATCH_ITEMS", 1)
+    monkeypatch.setattr(exporting, "PART_KEYS", 1)
+    giver, taker = await agents(served)
+    await giver("modify", id=await tell(giver), content=f"{NOTE} daily")
+    file = str(tmp_path / "giver.jsonl")
+
+    async def done(*args: str) -> str:
+        runner = CliRunner(env=served.environment)
+        result = await trio.to_thread.run_sync(runner.invoke, cli, args)
+        assert result.exit_code == 0, result.output
+        return result.output
+
+    assert "2 memories" in await done("export", "--agent", "giver", "-o", file)
+    assert "would import 2," in await done("import", file, "--as", "taker", "--dry-run")
+    assert await taker.names() == []
+    assert "2 stored" in await done("import", file, "--as", "taker")
+    expected, found = await giver.answers(), await taker.answers()
+    for each in (expected, found):
+        del each["memory takes lithium"]["history"]  # it has only its creation, by another actor
+    assert found == expected

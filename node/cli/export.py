@@ -55,7 +55,7 @@ def export(
     ):
         for line in lines:
             file.write(f"{line}\n".encode())
-            count += parse_json(line)["format"] != RELATED_FORMAT
+            count += '"related"' not in line or parse_json(line)["format"] != RELATED_FORMAT
             advance(1)
     click.echo(f"{memory_count(count)} in {output}", err=True)
 

@@ -67,11 +67,16 @@ async def of_memories(
         else each
         for each in found.sources
     ]
-    by_memory: dict[MemoryId, Related] = defaultdict(Related)
-    for kind, of_kind in found.kinds().items():
-        for each in of_kind:
-            getattr(by_memory[each.memory_id.bytes], kind).append(each)
-    return dict(by_memory)
+    return by_memory(found)
+
+
+def by_memory(related: Related) -> dict[MemoryId, Related]:
+    """Sort rows that each belong to one memory."""
+    found: dict[MemoryId, Related] = defaultdict(Related)
+    for kind, rows in related.kinds().items():
+        for row in rows:
+            getattr(found[row.memory_id.bytes], kind).append(row)
+    return dict(found)
 
 
 async def _leaving(tx: Tx, leaving: Leaving, ids: Set[UUID]) -> set[UUID]:

@@ -107,8 +107,9 @@ class Caller:
                 "hints": each.get("hints"),
                 "history": [_without_ids(event) for event in events],
             }
-        for entity in await self._entities():
-            found[f"entity {entity['name']} of {entity.get('userId')}"] = await self._about(entity)
+        for entity in await self._entities():  # a user's entity can have the name of a general one
+            about = [*found.get(f"entity {entity['name']}", ()), await self._about(entity)]
+            found[f"entity {entity['name']}"] = sorted(about, key=json.dumps)
         pending = await self("list_proposals", status="pending")
         found["pending"] = sorted(json.dumps(each["payload"]) for each in pending["items"])
         found["assertions"] = sorted(x["content"] for x in (await self("list_assertions"))["items"])

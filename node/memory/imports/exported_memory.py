@@ -36,6 +36,7 @@ from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.memory import corrections, former_ids, history, memories
 from storage.rows.memory.corrections import Mark
 from storage.rows.memory.new_memories import SourceState
+from storage.rows.mesh import withdrawals
 from storage.user_scope import UserScope, scopes_of_user
 from storage.users import UserId
 
@@ -59,7 +60,9 @@ class ExportedMemory(msgspec.Struct, frozen=True):
     superseded_by: MemoryId | None = None  # the exported id of its successor
     superseded_at: datetime | None = None
     user_id: UserId | None = None
-    version: Hlc = 0  # tells a returning user's memories from those that were erased
+    version: Hlc = (
+        0  # tells what was exported after an erasure or a withdrawal from what was before
+    )
     former_ids: tuple[MemoryId, ...] = ()  # those before `id`
     corrects: tuple[MemoryId, ...] = ()  # as in `Memory`
     corrected_by: MemoryId | None = None  # a colleague's successor, since `superseded_at`
@@ -97,11 +100,12 @@ class ExportedMemory(msgspec.Struct, frozen=True):
         return ExportedMemory(self.superseded_by).copy_id(agent_id, project_id, user_id)
 
     def corrects_of_copy(self, owner: Owner) -> tuple[MemoryId, ...]:
-        """What its copy replaces: the copies of its agent's memories, and its colleagues' ones."""
+        """What its copy replaces: the copies of its agent's memories, and a user's other ones."""
         agents = [scope.id for scope, _ in self.epochs if scope.kind is ScopeKind.AGENT]
         return tuple(
             ExportedMemory(name).copy_id(*owner) if _is_of(agents, name) else name
             for name in self.corrects
+            if self.user_id is not None or _is_of(agents, name)
         )
 
     def is_same(self, memory: Memory) -> bool:
@@ -155,6 +159,11 @@ async def find_copies(
     deleted = {
         one: whose for one, whose in (await history.deleted(tx, every)).items() if one not in live
     }
+    of_peers = [one for one, (agent_id, _) in deleted.items() if not node.keys.has_agent(agent_id)]
+    withdrawn = await withdrawals.versions(tx, of_peers) if of_peers else {}
+    for copy, _ in copies.values():  # it was only unshared, since its home exported it afterwards
+        if copy.id in withdrawn and copy.version >= withdrawn[copy.id]:
+            deleted.pop(copy.id, None)
     origins = [copy.origin(whose) for copy, whose in copies.values()]
     refused = await earlier_rows.refusals(tx, node.scopes.handle_key, origins)
     found: dict[int, Memory | MnemeshError] = {}

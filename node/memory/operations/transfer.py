@@ -129,7 +129,7 @@ READ_ONLY: Final = frozenset(
     }
 )
 """Fields of an exported memory that an import does not store."""
-OF_USERS: Final = frozenset({"version", "former_ids", "corrected_by"})
+OF_USERS: Final = frozenset({"former_ids", "corrected_by"})
 """Fields that an import reads only if the memory has a user."""
 
 
@@ -166,8 +166,8 @@ class ImportLine(MemoryInput):
     superseded_at: Timestamp = None
     corrects: Ids | None = None
     related: RelatedRows | None = None  # history, sources and graph rows, as `export` writes them
-    # The next three are read only for a memory with a user.
     version: Version | None = None
+    # The next two are read only for a memory with a user.
     former_ids: Ids | None = None
     corrected_by: Id | None = None
     session: ImportedSession | None = None
@@ -189,6 +189,8 @@ def _without_read_only(value: object) -> object:
     if not isinstance(value, dict):
         return value
     line = {name: each for name, each in value.items() if name not in READ_ONLY}
+    if value.get("user_id") is None and value.get("format") is None:
+        line.pop("version", None)  # it had another form before the first format
     if value.get("user_id") is None:
         line = {name: each for name, each in line.items() if name not in OF_USERS}
     if line.get("superseded_by") is None:

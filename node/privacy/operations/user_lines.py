@@ -10,6 +10,7 @@ from cachetools import FIFOCache
 from erasure import user_records, users
 from erasure.offline.glossary import TIERS
 from node.api.results import JsonObject, Result, encode
+from node.knowledge.exporting import by_memory
 from node.memory.operations.exports import encode_export
 from node.privacy import asks
 from node.services import Services
@@ -17,6 +18,7 @@ from storage.errors import Conflict, InvalidInput
 from storage.model import Memory, MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
+from storage.rows.knowledge import related_rows
 from storage.rows.memory import memories
 from storage.rows.privacy import restrictions
 from storage.rows.privacy.personal_texts import TextFilter, Within
@@ -44,9 +46,15 @@ class UserRecord(Result):
 
 
 async def memory_lines(services: Services, ids: Sequence[MemoryId]) -> bytes:
-    """The lines for those of the memories that are live or restricted."""
+    """The lines for those of the memories that are live or restricted.
+
+    They name their sources, so that a claim which is imported from them is forgotten with its text.
+    """
     rows = await services.db.read(exportable, list(ids))
-    return await encode_export(services, rows, {}) if rows else b""
+    if not rows:
+        return b""
+    found = await services.db.read(related_rows.of_memories, [row.id for row in rows], ["sources"])
+    return await encode_export(services, rows, by_memory(found))
 
 
 async def records_of(tx: Tx, tier: TableTier, rids: list[str], user_id: str) -> list[UserRecord]:

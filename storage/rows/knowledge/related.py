@@ -72,7 +72,7 @@ class Source(OfMemory, frozen=True, kw_only=True):
     source_id: UUID
     is_quoted: bool
     place: Literal["export", "colleague", "elsewhere"]
-    """Where the source is: on an earlier line, with another agent, or archived or deleted."""
+    """Where the source is: on an earlier line, with another agent, or perhaps not in the file."""
 
 
 class Reading(OfMemory, frozen=True, kw_only=True):
@@ -115,8 +115,13 @@ class Entity(Archivable, frozen=True, kw_only=True):
     last_synthesized_at: Time | None
     dreamed_claims: str | None
     source_id: UUID | None
+    outlived_source: bool
     has_texts: bool
     """Whether any memory is about it. It is then left out if all of those are."""
+
+    def lacks_source(self, memories: Set[UUID]) -> bool:
+        """Whether it has a source that was there at the export, and is not among `memories`."""
+        return not (self.source_id is None or self.outlived_source or self.source_id in memories)
 
     def parents(self) -> Iterable[UUID | None]:
         merged = MERGED.fullmatch(self.archive_reason or "")
@@ -256,9 +261,10 @@ class Alias(OfEntity, frozen=True, kw_only=True):
     proposal_id: UUID
     created_at: Time
     source_id: UUID | None
+    outlived_source: bool
 
     def memories(self) -> Iterable[UUID | None]:
-        return (self.source_id,)
+        return () if self.outlived_source else (self.source_id,)
 
 
 class Comparison(OfEntity, frozen=True, kw_only=True):
@@ -431,15 +437,15 @@ def _kept_parents(
 
     keep_waiting()
     for entity in rows.entities:
-        has_source = entity.source_id is None or entity.source_id in memories
-        stands_alone = entity.pinned_at is not None or (has_source and not entity.has_texts)
+        needs_texts = entity.has_texts or entity.lacks_source(memories)
+        stands_alone = entity.pinned_at is not None or not needs_texts
         if stands_alone and kept.issuperset(entity.parents()):
             kept.add(entity.id)
     return kept | {x.id for x in rows.aspects if not x.has_claims and x.entity_id in kept}
 
 
 def _without_lost_texts(entity: Entity, memories: Set[UUID]) -> Entity:
-    if entity.source_id is not None and entity.source_id not in memories:
+    if entity.lacks_source(memories):
         entity = structs.replace(entity, description=None)
     if entity.summary_id is not None and entity.summary_id not in memories:
         entity = structs.replace(entity, summary_id=None, dreamed_claims=None)

@@ -52,6 +52,11 @@ async def withdrawn(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
     return {row["memory_id"] for row in await tx.fetch(SQL.withdrawn, ids=list(ids))}
 
 
+async def versions(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, Hlc]:
+    """The newest withdrawn version of those memories that have one."""
+    return {row["memory_id"]: row["hlc"] for row in await tx.fetch(SQL.versions, ids=list(ids))}
+
+
 async def known_version(tx: Tx, memory_id: MemoryId, agent_id: AgentId) -> Hlc | None:
     """The newest version of a memory that is stored or withdrawn here."""
     found = await tx.fetchval(SQL.known_version, memory_id=memory_id, agent_id=agent_id)

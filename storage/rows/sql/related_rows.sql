@@ -86,7 +86,8 @@ WHERE memory_id = ANY (:ids::bytea[]) GROUP BY memory_id;
 
 -- name: read_entities
 -- Entities, and whether any memory is about them.
-SELECT e.*, e.mentions > 0 OR EXISTS (SELECT FROM texts_about(e.id) t WHERE t IS NOT NULL) AS has_texts
+SELECT e.*, e.mentions > 0 OR EXISTS (SELECT FROM texts_about(e.id) t WHERE t IS NOT NULL) AS has_texts,
+       source_id IS NOT NULL AND NOT EXISTS (SELECT FROM memories m WHERE m.id = e.source_id OFFSET 0) AS outlived_source
 FROM entities e WHERE id = ANY (:ids::bytea[]) ORDER BY id;
 
 -- name: read_aspects
@@ -112,7 +113,8 @@ SELECT * FROM task_meta WHERE entity_id = ANY (:ids::bytea[]) ORDER BY entity_id
 
 -- name: read_aliases
 -- Aliases.
-SELECT * FROM entity_aliases WHERE id = ANY (:ids::bytea[]) ORDER BY id;
+SELECT *, source_id IS NOT NULL AND NOT EXISTS (SELECT FROM memories m WHERE m.id = a.source_id OFFSET 0) AS outlived_source
+FROM entity_aliases a WHERE id = ANY (:ids::bytea[]) ORDER BY id;
 
 -- name: read_comparisons
 -- The outcomes of entities in sessions.

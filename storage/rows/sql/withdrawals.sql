@@ -18,6 +18,10 @@ SELECT w.memory_id FROM withdrawals w
 WHERE w.memory_id = ANY (:ids::bytea[])
   AND NOT EXISTS (SELECT FROM memories m WHERE m.id = w.memory_id AND (m.agent_id <> w.agent_id OR m.hlc > w.hlc));
 
+-- name: versions
+-- The newest withdrawn version of memories.
+SELECT memory_id, max(hlc) AS hlc FROM withdrawals WHERE memory_id = ANY (:ids::bytea[]) GROUP BY memory_id;
+
 -- name: known_version
 -- The newest version of an agent's memory that is stored or withdrawn here, NULL without any.
 SELECT greatest((SELECT m.hlc FROM memories m WHERE m.id = :memory_id AND m.agent_id = :agent_id),

@@ -329,3 +329,23 @@ async def test_the_graph_moves_without_what_is_erased_and_leaves_the_old_home(to
 
     await adopted(a, await moved(b, writer, a))
     assert await Caller(a.services, "writer", "ann").answers() == before
+
+
+async def test_a_peer_imports_a_memory_that_was_unshared_before_its_export(town: Town) -> None:
+    a, b = [await town.node(name) for name in "ab"]
+    project = await town.join("p", a, b)
+    writer = await a.agent("writer", ROSES, project)
+    await b.agent("gardener", ROSES, project)
+    await a.linked(b)
+    shared = await a.remember(writer, WORDS)
+    await until(partial(has_all, b, shared), "b has a copy")
+    giver, taker = Caller(a.services, "writer"), Caller(b.services, "gardener")
+    while_shared = await giver.export()
+    await modifying.modify(a.context, writer, shared.id, Changes(visibility=Visibility.PRIVATE))
+
+    async def is_withdrawn() -> bool:
+        return shared.id not in await b.live()
+
+    await until(is_withdrawn, "b has deleted its copy")
+    assert (await taker.take(while_shared))["refused"] == 1
+    assert (await taker.take(await giver.export()))["stored"] == 1

@@ -120,7 +120,9 @@ async def test_a_guest_s_graph_joins_that_of_the_account(edge: Edge) -> None:
     await account.note("I walk daily", MEDICATION | {"claim": "sport", "value": "walks"})
     await tell(guest)
     for _ in range(2):
-        assert not errors(await account.take(await guest.export(), to_user="ann", from_user="guest"))
+        assert not errors(
+            await account.take(await guest.export(), to_user="ann", from_user="guest")
+        )
         assert await account.names() == ["Drugco", "The user"]
     slot = {"entity": "The user", "aspect": "health", "claim_key": "medication"}
     await account.change("set_claim_value", **slot, value="takes nothing")
@@ -176,6 +178,15 @@ async def test_an_officer_s_export_has_the_graph(edge: Edge) -> None:
     assert {line["user_id"] for line in lines} == {"ann"}
     await taker.take(lines)
     assert await taker.answers() == await giver.answers()
+
+
+async def test_a_claim_from_an_access_copy_is_forgotten_with_its_text(edge: Edge) -> None:
+    giver, taker = await agents(edge)
+    await tell(giver)
+    lines = [line for line in await giver("copy_user") if "record" not in line]
+    assert (await taker.take(lines))["stored"] == 2
+    await taker("forget", id=await taker.id_of(NOTE))
+    assert await taker.texts() == set()
 
 
 async def test_the_graph_needs_the_permission_to_change_it(edge: Edge) -> None:

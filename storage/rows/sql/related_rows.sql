@@ -132,7 +132,8 @@ WHERE graph_id = :graph ORDER BY memory_id, entity_id;
 -- name: read_link_events
 -- The history of links. Each event has the sources of its operation and of the one before, whose reason it repeats.
 SELECT h.*, coalesce(p.memory_ids, '{}') || lag(p.memory_ids) OVER (PARTITION BY h.dependency_id ORDER BY h.id) AS memory_ids
-FROM entity_dependency_history h LEFT JOIN ontology_proposals p ON p.id = h.proposal_id
+FROM entity_dependency_history h
+LEFT JOIN LATERAL (SELECT memory_ids FROM ontology_proposals WHERE id = h.proposal_id OFFSET 0) p ON true
 WHERE h.dependency_id = ANY (:ids::bytea[]) ORDER BY h.id;
 
 -- name: read_summaries
@@ -217,8 +218,8 @@ CROSS JOIN LATERAL (SELECT * FROM entity_dependencies l
 WHERE l.graph_id = ANY (:graphs::integer[]);
 
 -- name: hide_arrivals
--- Take the event that recorded a memory's arrival out of the history that now has its earlier events. The row stays,
--- since the workers find new memories by it.
+-- Take the events of a memory's arrival, and of its time as a peer's copy, out of the history that now has its own
+-- events. The rows stay, since the workers find new memories by them.
 WITH given AS (
     SELECT * FROM unnest(:memory_id::bytea[], :event::text[], :new_content::text[], :changed_by::text[], :created_at::timestamptz[])
          AS r (memory_id, event, new_content, changed_by, created_at)
@@ -226,7 +227,7 @@ WITH given AS (
 UPDATE memory_history h SET metadata = '{"arrived": true}'
 FROM (SELECT memory_id, min(created_at) AS since FROM given GROUP BY memory_id) first
 WHERE h.memory_id = ANY (:memory_id::bytea[]) AND h.memory_id = first.memory_id AND h.created_at >= first.since
-  AND h.event = 'created' AND NOT h.metadata ? 'arrived'
+  AND (h.event = 'created' OR h.changed_by LIKE 'peer:%') AND NOT h.metadata ? 'arrived'
   AND NOT EXISTS (SELECT FROM given g
                   WHERE (g.memory_id, g.event, g.changed_by, g.created_at) = (h.memory_id::bytea, h.event, h.changed_by, h.created_at)
                     AND (h.new_content IS NULL OR h.new_content = g.new_content));

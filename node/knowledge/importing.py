@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
@@ -27,9 +27,9 @@ from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.deletion.scopes import Epochs
 from storage.rows.knowledge import graphs, related_rows
 from storage.rows.knowledge.graphs import OpenGraphs
-from storage.rows.knowledge.related import ID, Event, Related, Row, Source, supported
+from storage.rows.knowledge.related import ID, Claim, Event, Related, Row, Source, supported
 from storage.rows.knowledge.related_rows import Owner
-from storage.rows.memory import memories
+from storage.rows.memory import corrections, memories
 
 WITH_IDS: Final = ("entities", "aspects", "links", "aliases", "contradictions", "proposals")
 """The kinds of rows that have ids of their own."""
@@ -67,7 +67,7 @@ class _Names:
     def _value(self, name: str, value: Any) -> Any:
         if isinstance(value, UUID):
             return self.of(value)
-        if name == "memory_ids":
+        if name in ("memory_ids", "corrects"):
             return [*map(self.of, value)]
         if name == "metadata":  # of an event; it may name a successor on a later line
             return ID.sub(lambda found: str(self.of(UUID(found[0]))), value)
@@ -158,9 +158,24 @@ async def _store(
     if sizes and not names.keeps_ids and context.settings.quotas != Quotas():
         for memory in await memories.by_ids(tx, [*sizes]):
             await context.usages.add(tx, context.settings.quotas, memory, 0, sizes[memory.id])
+    await _name_replaced(tx, rows.claims)
     graph = None if opened is None else opened.current
     count = await related_rows.put(tx, graph, rows, context.now())
     return Stored(bool(count or sizes), [*{names.of(each.memory_id).bytes for each in lost}])
+
+
+async def _name_replaced(tx: Tx, claims: Sequence[Claim]) -> None:
+    """Let claims that get their date in this transaction name what they replace from then on."""
+    names = {x.id.bytes: tuple(one.bytes for one in x.corrects) for x in claims if x.corrects}
+    if not names:
+        return
+    new = names.keys() - await related_rows.dated_claims(tx, [*names])
+    rows = await memories.by_ids(tx, [*new], lock=True)
+    rows = [replace(row, corrects=names[row.id]) for row in rows]
+    for row in rows:
+        await corrections.set_names(tx, row.id, row.corrects)
+    await corrections.confirm_arrived(tx, rows)
+    tx.changes.imported_corrections += rows
 
 
 async def find_memories(

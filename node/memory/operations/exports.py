@@ -155,9 +155,13 @@ async def encode_export(
     questions = await services.db.read(hints.of_memories, [row.id for row in rows])
     of_users = [row.id for row in rows if row.user_id is not None]
     former = await services.db.read(former_ids.of_memories, of_users) if of_users else {}
+    correcting = [row.id for row in rows if row.corrects]
+    dated = await services.db.read(related_rows.dated_claims, correcting) if correcting else set()
     lines = []
     for row in rows:
         line = _export_line(services, row, sources.get(row.id))
+        if row.id in dated:  # its place in the graph has that, together with the date
+            line.corrects = UNSET
         line.session, line.hints = known.get(row.id, UNSET), questions.get(row.id, UNSET)
         line.former_ids = [*map(id_text, former.get(row.id, ()))] or UNSET
         lines.append(line)

@@ -200,6 +200,8 @@ class Claim(Row, frozen=True, kw_only=True):
     proposal_id: UUID
     holds_from: Day | None
     holds_until: Day | None
+    corrects: list[UUID]
+    """With `holds_from`, what it replaces then. On the memory's line, that would apply at once."""
 
     def memories(self) -> Iterable[UUID | None]:
         return (self.id,)

@@ -140,6 +140,11 @@ async def derived(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
     return {row["memory_id"] for row in await tx.fetch(SQL.derived, ids=list(ids))}
 
 
+async def dated_claims(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
+    """Those of the memories that are claims with `holds_from`."""
+    return {row["id"] for row in await tx.fetch(SQL.dated_claims, ids=list(ids))}
+
+
 async def changed(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
     """Those of the memories whose history has more than their creation."""
     return [row["id"] for row in await tx.fetch(SQL.changed, ids=list(ids))]

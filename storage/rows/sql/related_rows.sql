@@ -50,6 +50,10 @@ WHERE g.agent_id = own.agent_id AND g.user_id IS NOT DISTINCT FROM own.user_id
 -- Those of the memories that have a source.
 SELECT DISTINCT memory_id FROM derived_memories WHERE memory_id = ANY (:ids::bytea[]);
 
+-- name: dated_claims
+-- Those of the memories that are claims with a date.
+SELECT id FROM entity_attributes WHERE id = ANY (:ids::bytea[]) AND holds_from IS NOT NULL;
+
 -- name: read_history
 -- The events that the history of each memory shows. That of an item has no texts.
 SELECT h.memory_id, h.event, h.changed_by, h.reason, h.metadata::text, h.created_at,
@@ -96,8 +100,9 @@ SELECT a.*, EXISTS (SELECT FROM entity_attributes c WHERE c.aspect_id = a.id OFF
 FROM entity_aspects a WHERE id = ANY (:ids::bytea[]) ORDER BY id;
 
 -- name: read_claims
--- Claims.
-SELECT * FROM entity_attributes WHERE id = ANY (:ids::bytea[]) ORDER BY id;
+-- Claims. One with a date has what it replaces from then on.
+SELECT *, coalesce((SELECT corrects FROM memories m WHERE m.id = c.id AND c.holds_from IS NOT NULL), '{}') AS corrects
+FROM entity_attributes c WHERE id = ANY (:ids::bytea[]) ORDER BY id;
 
 -- name: read_assertions
 -- Assertions.

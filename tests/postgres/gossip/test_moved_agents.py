@@ -292,7 +292,7 @@ async def test_a_file_with_stamps_of_the_future_changes_nothing(town: Town) -> N
     project = await town.join("p", a, b)
     writer = await a.agent("writer", ROSES, project)
     await a.remember(writer, WORDS, visibility=Visibility.PRIVATE)
-    first, line = await moved(a, writer, b)
+    first, line, _ = await moved(a, writer, b)
     changed = json.loads(line)
     changed["memory"]["hlc"] = 2**62
     with pytest.raises(Conflict, match="clock"):

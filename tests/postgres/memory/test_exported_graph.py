@@ -16,6 +16,7 @@ from node.access.tokens import Permission
 from node.cli.importing import run
 from node.cli.main import cli
 from node.knowledge import exporting
+from node.memory.superseding import corrections
 from storage.rows.knowledge import related_rows
 from storage.table_registry import GRAPH_TABLES
 from tests.support.agent_calls import Caller, Json
@@ -154,6 +155,21 @@ async def test_facts_are_private_if_their_text_has_become_so(edge: Edge) -> None
     assert await taker.of("customer").names() == []
 
 
+@pytest.mark.parametrize("user", [None, "ann"])
+async def test_a_planned_value_waits_for_its_date(edge: Edge, user: str | None) -> None:
+    giver, taker = await agents(edge, user)
+    slot = {"entity": "Ada", "aspect": "life", "claim_key": "home"}
+    await giver.change("set_claim_value", **slot, value="lives in Oslo")
+    year = str(edge.world.now[0].year + 1)
+    await giver.change("set_claim_value", **slot, value="lives in Rome", holds_from=year)
+    await taker.take(await giver.export())
+    assert await taker.texts() == {"lives in Oslo", "lives in Rome"}
+    assert await taker.answers() == await giver.answers()
+    edge.world.now[0] += timedelta(days=400)
+    await corrections.review(edge.services.writing)
+    assert await taker.texts() == await giver.texts() == {"lives in Rome"}
+
+
 async def test_a_long_history_takes_several_lines(
     edge: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -183,7 +199,7 @@ async def test_an_officer_s_export_has_the_graph(edge: Edge) -> None:
 async def test_a_claim_from_an_access_copy_is_forgotten_with_its_text(edge: Edge) -> None:
     giver, taker = await agents(edge)
     await tell(giver)
-    lines = [line for line in await giver("copy_user") if "record" not in line]
+    lines = [line for line in await giver("collect_user") if "record" not in line]
     assert (await taker.take(lines))["stored"] == 2
     await taker("forget", id=await taker.id_of(NOTE))
     assert await taker.texts() == set()

@@ -94,7 +94,8 @@ class Script:
         await user("forget", id=(await self._some(user, "semantic"))["id"])
 
     async def set_claim(self, user: Caller) -> None:
-        await user.change("set_claim_value", **self._slot())
+        date = self.random.choice((None, None, "2020", "2999"))
+        await user.change("set_claim_value", **self._slot(), holds_from=date)
 
     async def link(self, user: Caller) -> None:
         await user.change("create_link", **self._link())

@@ -176,14 +176,14 @@ async def test_an_agent_leaves_in_a_file_and_is_adopted_from_it_or_by_its_key(
     refused = await run(served, "agent", "adopt", str(file))
     assert (refused.exit_code, refused.stderr) == (1, f"Error: the agent is moving to node {to}\n")
 
-    first, memory, end = file.read_text().splitlines()
+    first, memory, history, end = file.read_text().splitlines()
     agent = json.loads(first)
     here = json.dumps(agent | {"home": served.world.node.node_id.hex()})
     for cut in (f"{here}\n", f"{here}\n{memory}\n", f"{here}\n{memory[:99]}", f"{here}\n{end}\n"):
         file.write_text(cut)
         assert "the file is truncated" in (await run(served, "agent", "adopt", str(file))).stderr
         assert (await run(served, "agent", "info", "ann")).exit_code == 1
-    file.write_text(f"{here}\n{memory}\n{end}\n")
+    file.write_text(f"{here}\n{memory}\n{history}\n{end}\n")
     assert (await done(served, "agent", "adopt", str(file)))["name"] == "ann"
     assert (await done(served, "get", row["id"], "--agent", "ann"))["content"] == row["content"]
 

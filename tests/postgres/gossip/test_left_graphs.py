@@ -1,4 +1,4 @@
-"""The graph of an agent stays on its old home, and follows the deletions of the new one."""
+"""A graph that an earlier release left on an old home follows the deletions of the new one."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from functools import partial
 import pytest
 import trio
 
+from node.knowledge.derivations import GraphDerivations
 from node.memory.forget import soft_delete
 from storage.model import Visibility
 from storage.postgres.pool import Tx
@@ -51,8 +52,12 @@ async def delete_behind_a_lock(node: MeshNode, delete: Callable[[], Awaitable[ob
 
 @pytest.mark.parametrize("end", ["forget", "delete", "private", "revoke"])
 async def test_a_text_that_leaves_the_old_home_takes_its_part_of_the_graph(
-    town: Town, end: str
+    town: Town, end: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    async def keep(*_: object) -> None:
+        """Leave the graph on the old home, as moves did up to release 0.9."""
+
+    monkeypatch.setattr(GraphDerivations, "drop", keep)
     a, b = [await town.node(name) for name in "ab"]
     writer = await a.agent("writer", ROSES, await town.join("p", a, b))
     await a.linked(b)
@@ -74,6 +79,8 @@ async def test_a_text_that_leaves_the_old_home_takes_its_part_of_the_graph(
         await delete_behind_a_lock(a, partial(a.projects.revoke, "p", b.id.hex()))
     await until(partial(has_none, a, text), "a deletes the text")
     assert await tables_with(a, NAMES) == []
-    # The claim is a memory of the new home, which decides on it; a private one has no copy.
-    has_claim = "memories" in await tables_with(a, "lives in bergen")
-    assert has_claim == (end in ("forget", "delete"))
+
+    async def has_no_claim() -> bool:
+        return "memories" not in await tables_with(a, "lives in bergen")
+
+    await until(has_no_claim, "the claim goes with its text")

@@ -1790,7 +1790,7 @@ class Operations:
         user_id: str | None = None,
         all_users: bool | None = None,
     ) -> Sequence[types.ExportLine]:
-        """Export the memories of an agent, or those of one user.
+        """Export the memories of an agent or of one user, with their history and knowledge graph.
 
         HTTP: `GET /api/memory/export`. Access: recall.
         """

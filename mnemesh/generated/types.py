@@ -1082,7 +1082,11 @@ class ExplainedCertificate(Record, frozen=True, kw_only=True):
 
 
 class ExportLine(Record, frozen=True, kw_only=True):
-    """An exported memory. `agent_id` and `project` are ids, since names can be reused."""
+    """An exported memory. `agent_id` and `project` are ids, since names can be reused.
+
+    A line of the `kind` `related` is no memory: it has rows of the knowledge graph or of a long
+    history, and its `content` only counts them.
+    """
 
     id: str
     kind: str
@@ -1123,6 +1127,7 @@ class ExportLine(Record, frozen=True, kw_only=True):
     former_ids: list[str] | None = None
     corrects: list[str] | None = None
     corrected_by: str | None = None
+    related: dict[str, Any] | None = None
     user_id: str | None = None
     node: str | None = None
 
@@ -1545,9 +1550,10 @@ class ImportLine(TypedDict, total=False):
     dated: bool
     superseded_by: str
     superseded_at: datetime | date | str
+    corrects: Sequence[str]
+    related: Mapping[str, Any]
     version: str
     former_ids: Sequence[str]
-    corrects: Sequence[str]
     corrected_by: str
     session: ImportedSession
     hints: Sequence[str]

@@ -23,6 +23,7 @@ from storage.rows.deletion.mark_keys import AgentKeys
 from storage.rows.deletion.removal_marks import OwnerMarks
 from storage.rows.memory import moved_state
 from storage.rows.memory.moved_state import (
+    ErasedImport,
     ForgottenImport,
     ForgottenText,
     MovedRow,
@@ -40,7 +41,7 @@ class MovedKeys(MovedRow, frozen=True, tag="mark_keys"):
 
 
 Owned: TypeAlias = MovedSession | ForgottenText | ForgottenImport
-Line: TypeAlias = MovedKeys | RemovalMark | Owned
+Line: TypeAlias = MovedKeys | ErasedImport | RemovalMark | Owned
 
 
 async def leaving_state(
@@ -66,6 +67,8 @@ async def _pages(context: IndexContext, agent: AgentProfile) -> AsyncIterator[Se
     async for imports in moved_state.pages(db, ForgottenImport, agent_id=agent.id):
         yield imports
     agent_mark = OwnerMarks.of(keys, agent.name, None).agent()
+    async for erased in moved_state.pages(db, ErasedImport, agent_mark=agent_mark):
+        yield erased
     async for marks in moved_state.pages(db, RemovalMark, agent_mark=agent_mark, given=of_sessions):
         yield marks
 
@@ -122,6 +125,8 @@ async def _store(
         if isinstance(mark, RemovalMark):
             removal = node.removal()._replace(stamp=mark.stamp)
             await removal_marks.add(tx, removal, {mark.mark: agent.until(mark.expires_at)})
+        elif isinstance(mark, ErasedImport):
+            await moved_state.put_erased_import(tx, mark)
 
 
 async def _store_after_erasure(

@@ -12,6 +12,7 @@ from msgspec import Meta, structs
 from storage.model import AgentId, MemoryId
 from storage.postgres.pool import Database, Record, Tx
 from storage.postgres.queries import load
+from storage.rows.deletion import erased_imports
 from storage.rows.deletion.removal_marks import MARK_BYTES
 
 SQL = load("moved_state")
@@ -55,7 +56,7 @@ class ForgottenText(OwnedRow, frozen=True, tag="forgotten_text"):
     write_mark: Mark
     key_mark: Mark | None
     session_mark: Mark | None
-    turn_mark: Mark | None
+    turn_mark: bytes | None  # any number of marks, for a forget by filters
     position: Position | None
     said_at: Time | None
     stamp: Stamp
@@ -70,6 +71,16 @@ class ForgottenImport(OwnedRow, frozen=True, tag="forgotten_import"):
     created_at: Time
 
 
+class ErasedImport(MovedRow, frozen=True, tag="erased_import"):
+    """A row of `erased_imports`, which names no owner."""
+
+    id_mark: Id
+    agent_mark: Mark
+    owner_mark: Mark
+    wrapped_key: Annotated[bytes, Meta(min_length=40, max_length=40)]
+    marks: Annotated[Sequence[bytes], Meta(min_length=1)]
+
+
 class RemovalMark(MovedRow, frozen=True, tag="removal_mark"):
     """A row of `removal_marks`."""
 
@@ -82,6 +93,7 @@ _PAGES: Final = {
     MovedSession: SQL.sessions,
     ForgottenText: SQL.texts,
     ForgottenImport: SQL.imports,
+    ErasedImport: SQL.erased_imports,
     RemovalMark: SQL.marks,
 }
 _INSERTS: Final = {
@@ -108,6 +120,11 @@ async def pages[Row: MovedRow](
 async def put(tx: Tx, agent_id: AgentId, row: OwnedRow) -> None:
     """Store a row of an agent that moves here. Idempotent."""
     await tx.execute(_INSERTS[type(row)], agent_id=agent_id, **structs.asdict(row))
+
+
+async def put_erased_import(tx: Tx, row: ErasedImport) -> None:
+    """Store it without its erasure, whose certificate counts only that node's rows. Idempotent."""
+    await tx.execute(erased_imports.SQL.add_texts, erasure_id="", **structs.asdict(row))
 
 
 async def has_turns(tx: Tx, agent_id: AgentId, session: MovedSession) -> bool:

@@ -62,6 +62,11 @@ INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, cha
 SELECT :memory_id::bytea, :agent_id, :project_id, :user_id, 'deleted', 'move', :created_at, :marks::bytea[]
 WHERE NOT EXISTS (SELECT FROM memory_history WHERE memory_id = :memory_id::bytea AND marks IS NOT NULL);
 
+-- name: erased_imports
+-- A page of the marks that keep an agent's erased texts out of imports.
+SELECT DISTINCT ON (id_mark) id_mark AS place, id_mark, agent_mark, owner_mark, wrapped_key, marks FROM erased_imports
+WHERE agent_mark = :agent_mark AND id_mark > coalesce(:after::bytea, '') ORDER BY id_mark LIMIT :limit;
+
 -- name: marks
 -- A page of an agent's other marks. Those from before 0.7 name no agent, and are found only if they are given.
 SELECT mark AS place, mark, max(stamp) AS stamp, max(expires_at) AS expires_at FROM removal_marks

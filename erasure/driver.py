@@ -66,9 +66,7 @@ async def drive(ctx: ErasureContext, erasure_id: str) -> ErasureRow:
                 "erasure state", extra={"data": {"erasure": erasure_id, "state": run.row.state}}
             )
         ctx.checkpoint(run.row.state)
-    await journal.extend_file(ctx)  # the file copy of the ledger, a Merkle log of erasures
-    if receivers := await ctx.db.read_committed(erasures.document_receivers, erasure_id):
-        await tree_heads.send_head(ctx, receivers)
+    await tree_heads.publish(ctx, erasure_id)
     ctx.hidden.pop(erasure_id, None)
     if run.row.role == Role.ORIGIN:
         await issue.close_if_due(ctx, erasure_id)

@@ -84,7 +84,7 @@ FORMER_HOMES = "unshared memories that a legal hold keeps on a node from which t
 """Listed in `not_covered` for a selection: peers learn only the ids of shared memories."""
 WAITING = (
     "files of exports and of moving agents",
-    "turns that wait on other machines, as in the spool of a hook or an application's queue",
+    "turns that wait outside the workspace, as in a spool or an application's queue",
 )
 """Listed in `not_covered`: a node refuses what arrives from there, but cannot delete it there."""
 CARE_OF_BACKUPS = "whether backups are secured, left unused and deleted on time"
@@ -176,10 +176,7 @@ async def close_if_due(ctx: ErasureContext, erasure_id: str) -> bool:
     if not await ctx.db.transact(_close, ctx, erasure_id, key):
         return False
     ctx.checkpoint(State.CLOSED.value)  # a hook for tests
-    await journal.extend_file(ctx)  # the ledger's copy on disk
-    if receivers := await ctx.db.read_committed(erasures.document_receivers, erasure_id):
-        await tree_heads.send_head(ctx, receivers)
-    ctx.outbox_due.notify()
+    await tree_heads.publish(ctx, erasure_id)
     return True
 
 

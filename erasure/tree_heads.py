@@ -21,7 +21,7 @@ from typing import Any
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import journal
+from erasure import journal, ledger_copies
 from erasure.certificates import DocumentRefused
 from erasure.erasure_context import ErasureContext
 from erasure.log_entries import LedgerKind, cosign, log_id, stamp
@@ -169,9 +169,14 @@ async def record_head(ctx: ErasureContext, peer: NodeId, data: bytes) -> str:
 
 
 async def publish(ctx: ErasureContext, erasure_id: str) -> None:
-    """Copy new entries to the file, and send the tree head to the other nodes of an erasure."""
+    """Copy new entries to the file, and send the tree head to the other nodes of an erasure.
+
+    The keepers of the ledger get it too, so that a restore learns of an erasure of private data.
+    """
     await journal.extend_file(ctx)
-    await send_head(ctx, await ctx.db.read(erasures.document_receivers, erasure_id))
+    receivers = await ctx.db.read_committed(erasures.document_receivers, erasure_id)
+    keepers = ledger_copies.keepers(ctx.access.current, ctx.node.node_id)
+    await send_head(ctx, sorted({*receivers, *keepers}))
     ctx.outbox_due.notify()
 
 

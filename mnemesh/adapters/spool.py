@@ -109,6 +109,7 @@ class Spool:
         """Send the waiting writes of one owner, or of all; returns why some still wait."""
         wanted = None if owner is None else owner.lane
         refusals: dict[str, ClientError] = {}
+        existing: set[object] = set()
         with (
             BlockingClient(self._addresses, token=self._token, connect_timeout_s=CONNECT_S) as node,
             setting(RETRY_LIMIT_S, 0.0),
@@ -117,14 +118,14 @@ class Spool:
                 if file.is_draft or wanted not in (None, file.lane) or file.lane in refusals:
                     continue
                 try:
-                    self._send_file(node, self.folder / file.name)
+                    self._send_file(node, self.folder / file.name, existing)
                 except ClientError as error:
                     if _is_down(error) or error.code in BARRED:
                         return error
                     refusals[file.lane] = error
         return next(iter(refusals.values()), None)
 
-    def _send_file(self, node: BlockingClient, path: Path) -> None:
+    def _send_file(self, node: BlockingClient, path: Path, existing: set[object]) -> None:
         """Raises ClientError if the write has to wait."""
         try:
             write = msgspec.json.decode(path.read_bytes(), type=Write)
@@ -136,7 +137,7 @@ class Spool:
             if claims_of(self._token).would_misplace(write):
                 raise ClientError("some are of a host with another kind of token")
             try:
-                _store(node, write)
+                _store(node, write, existing)
             except ClientError as error:
                 if error.code not in REJECTED:
                     raise
@@ -191,11 +192,18 @@ class Spool:
             raise
 
 
-def _store(node: BlockingClient, write: Write) -> None:
-    """Send a write as it is: the rules of a client for its blocks were applied when it was made."""
-    if write.project is not None and write.agent_id is not None:
+def _store(node: BlockingClient, write: Write, existing: set[object]) -> None:
+    """Send a write as it is: the rules of a client for its blocks were applied when it was made.
+
+    `existing` has the projects and agents that this client has found or created.
+    """
+    if node.node is None:
+        node.api.ready()  # which tells the node's time
+    team = write.project, write.agent_id
+    if write.project is not None and write.agent_id is not None and team not in existing:
         node.project(write.project).agent(write.agent_id)
-    fields = {**write.fields, "agent_id": write.agent_id, "user_id": write.user_id}
+        existing.add(team)
+    fields = {**write.fields_for(node), "agent_id": write.agent_id, "user_id": write.user_id}
     request = Request(write.operation, input_json(write.operation, fields))
     node._call(lambda client: client._shared.request(request))
 

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from hashlib import sha256
+from itertools import islice
 from typing import Any, Final, Literal, TypeAlias
 from uuid import uuid4
 
@@ -25,6 +26,9 @@ from mnemesh.scrub import REDACTED, Scrubber
 Operation: TypeAlias = Literal["append_turns", "remember"]
 
 LANE_CHARS: Final = 16
+MAX_CONVERSATIONS: Final = 1_000
+_hidden: Final[dict[int, frozenset[int]]] = {}
+"""The fingerprints of what recent conversations have hidden, by a hash that names no user."""
 
 
 class Owner(msgspec.Struct, frozen=True):
@@ -46,27 +50,28 @@ class Write(Owner, frozen=True):
     fields: dict[str, Any]
     project: str | None = None
 
+    def fields_for(self, client: Client | BlockingClient) -> dict[str, Any]:
+        """Its fields, with its time on the clock of the client's node."""
+        offset = timedelta(milliseconds=destination_of(client).clock_offset_ms)
+        captured_at = datetime.fromisoformat(self.fields["captured_at"]) + offset
+        return {**self.fields, "captured_at": captured_at.isoformat()}
+
     def call_on(self, client: Client | BlockingClient) -> Callable[[], Any]:
         """The call of a client that acts for the owner."""
-        fields = {name: value for name, value in self.fields.items() if name != "general"}
-        return partial(
-            client.remember if self.operation == "remember" else client.api.append_turns, **fields
-        )
+        fields = self.fields_for(client)
+        fields.pop("general", None)  # the client adds it
+        method = client.remember if self.operation == "remember" else client.api.append_turns
+        return partial(method, **fields)
 
     def scrubbed(self) -> Write:
         """The write without what the node would remove from it, which must not reach a disk."""
         scrubber = Scrubber()
         fields = dict(self.fields)
         if self.operation == "append_turns":
-            texts = [scrubber.scrub(each["content"]) for each in fields["messages"]]
-            fields["messages"] = [
-                {
-                    **each,
-                    "content": text if each["role"] == "user" else scrubber.without_repeats(text),
-                }
-                for each, text in zip(fields["messages"], texts, strict=True)
+            turns = [
+                {**each, "content": scrubber.scrub(each["content"])} for each in fields["messages"]
             ]
-            fields["hidden"] = [*scrubber.hidden][:MAX_HIDDEN]
+            fields["messages"] = _without_repeats(turns, scrubber)
         elif fields.get("scrub"):
             fields["content"] = scrubber.scrub(fields["content"]) or REDACTED
         return msgspec.structs.replace(self, fields=fields)
@@ -120,6 +125,32 @@ def new_write(
     fields = {**fields, "captured_at": datetime.now(UTC).isoformat(timespec="milliseconds")}
     if operation == "append_turns" and not fields.get("by_time"):
         fields["idempotency_key"] = uuid4().hex
+    if fields.get("only_new"):
+        scrubber = _scrubber_after(fields["messages"], hash((owner.lane, fields["session"])))
+        fields["messages"] = _without_repeats(fields["messages"], scrubber)
     if owner.user_id is None and is_without_user():
         fields["general"] = True
     return Write(owner.agent_id, owner.user_id, operation, fields, project)
+
+
+def _scrubber_after(turns: Sequence[dict[str, str]], conversation: int) -> Scrubber:
+    """Knows what a conversation has hidden so far, as a node does only while it is up."""
+    scrubber = Scrubber(set(_hidden.get(conversation, ())))
+    for turn in turns:
+        scrubber.scrub(turn["content"])
+    if scrubber.hidden:
+        _hidden.pop(conversation, None)
+        _hidden[conversation] = frozenset(islice(scrubber.hidden, MAX_HIDDEN))
+        for oldest in [*_hidden][:-MAX_CONVERSATIONS]:
+            _hidden.pop(oldest, None)
+    return scrubber
+
+
+def _without_repeats(turns: Sequence[dict[str, str]], scrubber: Scrubber) -> list[dict[str, str]]:
+    """The turns, of which the replies have lost what they repeat of hidden text."""
+    return [
+        {**each, "content": scrubber.without_repeats(each["content"])}
+        if scrubber.hidden and each["role"] != "user"
+        else each
+        for each in turns
+    ]

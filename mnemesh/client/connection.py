@@ -111,6 +111,10 @@ class SubscriptionState:
         self.changed = Event()
 
 
+MAX_DELAY_MS: Final = 1_000
+"""A smaller difference between two clocks may be the time that a message has taken."""
+
+
 class Destination:
     """The node that a client calls, and what its connections have learnt about it."""
 
@@ -130,6 +134,8 @@ class Destination:
         self.welcome: messages.Welcome | None = None
         self.node_time = 0
         """The last time that the node has told."""
+        self.clock_offset_ms = 0
+        """How far the clock of a node on another machine is ahead, if by more than a second."""
         self._notice: str | None = None
         """Set while the local node has another version than this client."""
 
@@ -137,6 +143,9 @@ class Destination:
         """Record the welcome of a new connection."""
         self.welcome = welcome
         self.node_time = welcome.time
+        offset_ms = welcome.now_ms - time.time_ns() // 1_000_000
+        is_skewed = address.path is None and abs(offset_ms) > MAX_DELAY_MS
+        self.clock_offset_ms = offset_ms if is_skewed else 0
         notice = None if address.path is None else restart_notice(str(Path(address.path).parent))
         if notice is not None and notice != self._notice:
             log.warning("mnemesh: %s", ClientError(notice))  # a reader's log withholds plain texts

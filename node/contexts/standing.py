@@ -21,7 +21,7 @@ from storage.text.cues import Weight
 from storage.text.entity_names import canonical
 from storage.text.quotes import GAP, MAX_WHOLE_CHARS
 from storage.text.sentences import split_sentences
-from storage.text.standing import is_vital, statements_of
+from storage.text.standing import is_vital, statements_of, vital_weight
 from storage.text.terms import query_words, text_terms
 
 USER_NAMES: Final = ("user", "the user", "me")
@@ -40,7 +40,7 @@ class Standing(NamedTuple):
     memory: Resident
     text: str
     kind: Kind
-    weight: int = Weight.VITAL
+    weight: int = Weight.HEALTH  # the highest, which is that of a pinned memory
     path: str = ""
     source: MemoryId | None = None
     """For a claim that was extracted, the memory that it quotes."""
@@ -96,8 +96,8 @@ def declared_profile(
 
 def _weight_of(claim: standing.Claim) -> Weight:
     """A model finds a hundred facts in a year, and not all can come before a prompt's subject."""
-    if claim.is_about_user and is_vital(f"{claim.path}: {claim.memory.content}"):
-        return Weight.VITAL
+    if claim.is_about_user and is_vital(text := f"{claim.path}: {claim.memory.content}"):
+        return vital_weight(text)
     if claim.source is None or claim.is_constraint:
         return Weight.RULE
     return Weight.CLEAR if claim.is_about_user else Weight.POSSIBLE

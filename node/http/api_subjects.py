@@ -42,7 +42,7 @@ SUBJECTS: Final = (
     Subject(
         "Import and export",
         "Move memories in and out as JSON Lines, and follow new ones.",
-        ("memory.transfer",),
+        ("memory.transfer", "memory.exports"),
         ("import_memories", "check_import", "export_memories"),
     ),
     Subject(

@@ -18,7 +18,7 @@ NEEDED_FUNCTIONS = (
     *("pg_current_snapshot", "pg_snapshot_xmin", "pg_snapshot_xmax", "pg_snapshot_xip"),
     *("pg_current_xact_id", "pg_xact_status", "pg_export_snapshot", "pg_sequence_last_value"),
     *("pg_backend_pid", "pg_postmaster_start_time", "pg_is_in_recovery", "pg_notify"),
-    *("pg_database_size", "pg_has_role", "pg_relation_filenode"),
+    *("pg_database_size", "pg_has_role", "pg_relation_filenode", "pg_size_bytes"),
 )
 """The server's functions that every node calls. A test compares them with the statements."""
 

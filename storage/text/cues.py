@@ -18,7 +18,8 @@ class Weight(IntEnum):
     POSSIBLE = 1  # it has the form of a statement, with any verb or noun
     CLEAR = 2  # a preference, a fact about the person, or a decision
     RULE = 3  # an instruction
-    VITAL = 5  # health, diet, or the person's name; 4 is recorded for `HALF_EXCHANGE`
+    VITAL = 5  # a diet, or the person's name; 4 is recorded for `HALF_EXCHANGE`
+    HEALTH = 6  # an allergy, an illness or a medication
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +60,20 @@ class Grammar:
     """Words that, before a colon, announce a text by or for someone else."""
     style: str
     """Words of an instruction about answers, which holds for any subject."""
+
+
+HEALTH: Final = (
+    r"al+erg|intol+eran|unvertraglich|ana(?:ph|f)[iy]la|epi.?pen|\b[cz]\w?e?lia[ckq]|diabet|"
+    r"\basth?ma|epile[pst]|pregnan|schwanger|enceinte|embarazada|incinta|gravida|zwanger|"
+    r"\bchemo|\bquimio|\bchimio|\bdial[iy]s|warfarin|\binsulin|blood (?:thinner|pressure)|"
+    r"pacemaker|(?:heart|kidney|liver|lung) (?:condition|disease|failure)|\bcan(?:'?t|not) eat"
+)
+"""Words of all languages that give any statement the weight HEALTH."""
+
+
+def _health(first: str, verbs: str = "") -> Cue:
+    """A person has or takes something of HEALTH."""
+    return Cue(first, rf"{verbs}\W(?:\w+\W){{0,2}}\w*(?:{HEALTH})", Weight.HEALTH)
 
 
 def _rule(first: str, rest: str = "") -> Cue:
@@ -143,6 +158,7 @@ ENGLISH: Final = Grammar(
     common="i im my me we our you your the a an and but to of in on is are am it that this with "
     "for not no don't dont have please always never what can so at from i'm i've as be do",
     cues=(
+        _health("i im ive", r"(?:'m|(?<=im)|(?<=ive)| am| have|'ve| take| carry| suffer)"),
         Cue("i we", rf"{_ADVERBS}(?: {_NOT}{_ADVERBS})? (?:{_LIKES})\b{_NO_OBJECT}"),
         Cue("i", rf"{_ADVERBS}(?: {_NOT}{_ADVERBS})? (?:{_HABITS})\b(?! (?:it|this|that|you)\b)"),
         Cue("we", rf"{_ADVERBS} (?:live|own|eat|speak|keep kosher|{_NOT} (?:eat|drink|have a))\b"),
@@ -181,7 +197,7 @@ ENGLISH: Final = Grammar(
             "i im ive we",
             rf"(?:'?m| am|{_HAVE})?{_ADVERBS}(?: been| got)? (?:taking|on|"
             r"diagnosed) [\w -]{0,30}(?:medication|meds|thinners|insulin|pills|tablets)",
-            Weight.VITAL,
+            Weight.HEALTH,
         ),
         Cue(
             "i ive we",
@@ -226,8 +242,8 @@ ENGLISH: Final = Grammar(
         Cue(
             "gives give makes make",
             r" me (?:an? |feel )?(?:jittery|bloated|dizzy|rash|hives|migraine|headache|itch|"
-            r"sick|ill|nause|sneeze|break out)",
-            Weight.VITAL,
+            r"sick|ill|nause|sneeze|break out|anaphyla)",
+            Weight.HEALTH,
         ),
         Cue("works work", r" (?:best|better) for me\b"),
         Cue("vegan vegetarian pescatarian celiac coeliac diabetic beginner", r" here\b"),
@@ -404,6 +420,7 @@ GERMAN: Final = Grammar(
     "sind bin habe hab nicht kein keine mit fur zu im in auf bitte immer nie was wie es "
     "von gegen ab",
     cues=(
+        _health("ich", r" (?:habe|bin|nehme|leide)"),
         Cue(_DE_VERBS, r"(?:(?<=e)|(?<=mag))(?= ich\b)(?! ich (?:das|es|dich)\b)"),
         Cue("ich", rf" (?:{_DE_VERBS.replace(' ', '|')})\b(?! (?:das|es|dich)\b)"),
         Cue(
@@ -480,6 +497,7 @@ FRENCH: Final = Grammar(
     common="je j mon ma mes moi me nous tu vous le la les un une des du de et mais est suis ai pas "
     "ne n pour avec au aux en toujours jamais que c a plus merci",
     cues=(
+        _health("j je", r"(?:'ai| suis| prends| souffre)"),
         Cue(
             "je j",
             r"(?:'| )(?:ne |n')?(?:prefere|aime|adore|deteste|evite|supporte|habite|vis|"
@@ -543,6 +561,7 @@ SPANISH: Final = Grammar(
     common="yo mi mis me tu el la los las un una de del y pero es soy estoy tengo no con para por "
     "en que al siempre nunca a se lo ya ahora gracias favor",
     cues=(
+        _health("tengo soy estoy tomo padezco"),
         Cue(
             "prefiero odio detesto evito adoro vivo vivimos hablo conduzco calzo padezco sufro",
             r" (?!eso|esto)\w",
@@ -605,6 +624,7 @@ ITALIAN: Final = Grammar(
     common="io mio mia miei mi il lo la i gli le un una di del e ma sono ho non con per in che al "
     "alle ai sempre mai a si da ora grazie favore piu",
     cues=(
+        _health("ho sono prendo soffro"),
         Cue("preferisco odio detesto evito adoro amo vivo abito abitiamo parlo soffro", r" \w"),
         Cue("lavoro studio", r"(?<!il lavoro)(?<!mio lavoro) (?:come|in|da|per|presso) "),
         Cue(
@@ -660,6 +680,7 @@ PORTUGUESE: Final = Grammar(
     common="eu meu minha meus me voce o a os as um uma de do da e mas sou estou tenho nao com para "
     "por em no na que ao sempre nunca agora obrigado obrigada favor mais",
     cues=(
+        _health("tenho sou estou tomo sofro"),
         Cue(
             "prefiro odeio detesto evito adoro amo moro moramos vivo falo calco sofro",
             r" (?!isso)\w",
@@ -720,6 +741,7 @@ DUTCH: Final = Grammar(
     common="ik mijn me mij we wij je jij u de het een en maar is ben heb niet geen met voor van in "
     "op altijd nooit dat wat graag naar nu alsjeblieft",
     cues=(
+        _health("ik", r" (?:heb|ben|neem|slik|gebruik)"),
         Cue(
             "ik",
             rf" (?:{_NL_VERBS.replace(' ', '|')}|(?:wil|heb) liever|geef de voorkeur|kan "

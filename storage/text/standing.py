@@ -18,7 +18,7 @@ from itertools import islice
 from typing import Final, NamedTuple, Protocol
 
 from storage.metadata import metadata_object
-from storage.text.cues import GRAMMARS, Cue, Grammar, Weight
+from storage.text.cues import GRAMMARS, HEALTH, Cue, Grammar, Weight
 from storage.text.languages import plain
 from storage.text.lapses import ALWAYS, is_limited, lapse_ms
 from storage.text.quotes import closing_question, is_short
@@ -65,7 +65,8 @@ _PAUSE: Final = r"[,;:(¿]|\s[-–—]\s|[–—]"
 _PASTES: Final = re.compile(
     rf"\b(?:{'|'.join(each.pastes for each in GRAMMARS)})[^.!?:\n]{{0,60}}:(?=\s)"
 )
-_VITAL: Final = re.compile("|".join(each.vital for each in GRAMMARS))
+_HEALTH: Final = re.compile(HEALTH)
+_VITAL: Final = re.compile("|".join((HEALTH, *(each.vital for each in GRAMMARS))))
 _POLITE: Final = re.compile(r"\s*(?:(?:can|could|would) (?:you|u)|kannst du|peux.tu|puedes|puoi)\b")
 _HERE: Final = re.compile(
     r"\b(?:repo\w*|proje[ck]t\w*|codebase|client|branch|main|master|here|hier|this|our)\b|\w/\w"
@@ -124,7 +125,7 @@ class _Language:
         self.request = re.compile(grammar.requests)
         self.question = re.compile(rf"(?:{_PAUSE}|\b(?:{grammar.joins})\b)\s*(?:{grammar.asks})\b")
         self.unreal = re.compile(rf"\b(?:{grammar.unreal})\b")
-        self.vital = re.compile(grammar.vital)
+        self.vital = re.compile(f"{HEALTH}|{grammar.vital}")
         self.style = re.compile(grammar.style)
 
 
@@ -333,7 +334,9 @@ def _around(sentence: str, at: int, cue: Cue, language: _Language) -> StandingSt
     quote = sentence[start:end].rstrip(" ,;:(¿–—-")
     if " " not in quote and not language.vital.search(quote):
         return None
-    weight = Weight.VITAL if language.vital.search(sentence, at, end) else cue.weight
+    weight = cue.weight
+    if language.vital.search(sentence, at, end):
+        weight = max(weight, vital_weight(sentence[at:end]))
     is_personal = cue.is_personal or bool(language.style.search(quote))
     is_personal = is_personal and weight is not Weight.POSSIBLE and not _HERE.search(quote)
     if is_question:
@@ -365,3 +368,8 @@ def _limit(sentence: str, clause: int, at: int, weight: Weight, language: _Langu
 def is_vital(text: str) -> bool:
     """Whether a text mentions an allergy, a diet, a disability or the speaker's name."""
     return _VITAL.search(plain(text)) is not None
+
+
+def vital_weight(text: str) -> Weight:
+    """The weight of a text that `is_vital`."""
+    return Weight.HEALTH if _HEALTH.search(plain(text)) else Weight.VITAL

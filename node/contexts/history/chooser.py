@@ -141,13 +141,18 @@ class Chooser:
     def _with_vital_first(self, order: Places, weights: Places, texts: Sequence[str]) -> Places:
         """No number of instructions or better matches displaces an allergy."""
         tokens_left = self._wanted.max_tokens * VITAL_SHARE
-        is_first = np.zeros(len(order), np.bool_)
-        for rank in places_in(weights[order] == Weight.VITAL).tolist():
-            tokens = estimate_entry_tokens(texts[order.item(rank)])
-            if tokens <= tokens_left:
-                is_first[rank] = True
-                tokens_left -= tokens
-        return np.concatenate((order[is_first], order[~is_first]))
+        first = []
+        for weight in (Weight.HEALTH, Weight.VITAL):
+            for option in order[weights[order] == weight].tolist():
+                tokens = estimate_entry_tokens(texts[option])
+                if tokens <= tokens_left:
+                    first.append(option)
+                    tokens_left -= tokens
+        if not first:
+            return order
+        is_later = np.ones(len(order), np.bool_)
+        is_later[first] = False
+        return np.concatenate((np.array(first, np.intp), order[is_later[order]]))
 
     def _substantial_last_turns(self) -> list[int]:
         """The last turns that are more than a short remark, starting with the very last."""

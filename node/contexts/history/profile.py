@@ -24,7 +24,7 @@ from storage.text.cues import Weight
 from storage.text.lapses import lapse_ms
 from storage.text.quotes import GAP, MAX_WHOLE_CHARS, in_frame
 from storage.text.sentences import Span, split_sentences
-from storage.text.standing import HALF_EXCHANGE, is_own_words, is_vital, statements_of
+from storage.text.standing import HALF_EXCHANGE, is_own_words, is_vital, statements_of, vital_weight
 from storage.text.terms import verdict_cache
 
 MAX_ANSWERS: Final = 30
@@ -77,8 +77,8 @@ def _answer_weights(candidates: Candidates) -> dict[int, int]:
     for at in reversed(candidates.answers):
         text = candidates.memories[at].content
         may_be_vital = weights[at] or weights[candidates.before(at)]
-        if may_be_vital and is_vital(f"{candidates.question(at)} {text}"):
-            found[at] = Weight.VITAL
+        if may_be_vital and is_vital(exchange := f"{candidates.question(at)} {text}"):
+            found[at] = vital_weight(exchange)
         elif others < MAX_ANSWERS and not (
             candidates.ends_in_question[at]
             or is_pleasantry(candidates.question(at) or "")
@@ -100,7 +100,7 @@ def _statement_entry(
     if weight in (Weight.POSSIBLE, HALF_EXCHANGE) or (weight and len(text) > MAX_WHOLE_CHARS):
         stated = statements_of(memory.details or NO_DETAILS, text)
         found = [each for each in stated if each.holds_at(now_ms, text, memory.stated_ms)]
-        if stated and not found and answer_weight != Weight.VITAL:
+        if stated and not found and (answer_weight or 0) < Weight.VITAL:
             return None
         if found:
             text = in_frame(text, (Span(each.start, each.end) for each in found))

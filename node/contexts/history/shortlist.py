@@ -47,7 +47,7 @@ class Shortlist:
             self._add_corrections()
             return
         self._weights = self._likely_weights()
-        self.is_listed = candidates.is_pinned | (self._weights == Weight.VITAL)
+        self.is_listed = candidates.is_pinned | (self._weights >= Weight.VITAL)
         if "memories" in offers.wanted.sections:
             budget_chars = offers.wanted.max_tokens * CHARS_PER_TOKEN
             self._add_best(budget_chars, max(LISTED_BUDGETS * budget_chars, MIN_LISTED_CHARS))
@@ -73,7 +73,7 @@ class Shortlist:
         answers = places_in(candidates.is_answer & candidates.is_own)
         of_answers = candidates.statement_weights[answers]
         of_questions = candidates.statement_weights[candidates.previous[answers]]
-        weights[answers] = np.where(of_answers + of_questions > 0, Weight.VITAL, Weight.POSSIBLE)
+        weights[answers] = np.where(of_answers + of_questions > 0, Weight.HEALTH, Weight.POSSIBLE)
         return weights
 
     def _add_best(self, budget_chars: int, list_chars: int) -> None:

@@ -35,7 +35,7 @@ RECALL_WEIGHT: Final = 3.0
 RECALL_WEIGHT_IF_NAMED: Final = 6.0
 """The same for a prompt that names a speaker or a past period, which only a recall understands."""
 USER_BONUS: Final = 1.5
-STATEMENT_BONUSES: Final = np.array([0, 1, 2, 4, 0, 4], np.float32)
+STATEMENT_BONUSES: Final = np.array([0, 1, 2, 4, 0, 4, 4], np.float32)
 """Indexed by the `Weight` of a standing statement, which is 0 for any other text."""
 LENGTH_PENALTY: Final = 1.3
 """The factor on the logarithm of a text's length."""

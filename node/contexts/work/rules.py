@@ -42,7 +42,7 @@ from storage.text.passage_pool import PASSAGE_BYTES
 from storage.text.passages import quote_parts
 from storage.text.quotes import GAP
 from storage.text.sentences import Span
-from storage.text.standing import StandingStatement, statements_of
+from storage.text.standing import HALF_EXCHANGE, StandingStatement, statements_of
 from storage.text.traits import LENGTH
 
 MAX_TYPED_CHARS: Final = 1_000
@@ -93,7 +93,7 @@ def _candidates(draft: ContextDraft, view: View) -> list[tuple[Resident | Memory
     if (repository := draft.wanted.filters.repository) is not None:
         applies = applies_in(repository).among(rows["authors"])
     weights = standing_weights(rows["traits"])
-    has_statement = np.isin(weights, (Weight.CLEAR, Weight.RULE, Weight.VITAL))
+    has_statement = (weights >= Weight.CLEAR) & (weights != HALF_EXCHANGE)
     has_statement &= AGENT.one_of([viewer.agent_id]).among(rows["authors"])
     has_statement &= HAS_USER.one_of([viewer.user_id is not None]).among(rows["kinds"])
     has_statement &= rows["traits"] & LENGTH <= MAX_TYPED_CHARS
@@ -102,7 +102,7 @@ def _candidates(draft: ContextDraft, view: View) -> list[tuple[Resident | Memory
     )
     # What was said in other repositories must not crowd out the rules of this one, nor any rule
     # what is vital.
-    is_vital = weights == Weight.VITAL
+    is_vital = weights >= Weight.VITAL
     groups = (applies & ~is_vital, ~applies & ~is_vital, is_vital)
     stating = np.concatenate([places[has_statement & each][: standing.MOST] for each in groups])
     pinned = scope.memories_at(places[applies & (rows["traits"] & PINNED > 0)])

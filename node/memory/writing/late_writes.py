@@ -47,11 +47,11 @@ def _write_mark(context: WriteContext, prepared: PreparedDraft) -> bytes:
 
 
 def _key_marks(context: WriteContext, batch: Sequence[PreparedDraft]) -> dict[int, bytes]:
-    """The marks of the idempotency keys, by position. An import has checks of its own."""
+    """The marks of the idempotency keys, by position. Imports and sessions check their own."""
     found = {}
     for position, prepared in enumerate(batch):
         draft = prepared.draft
-        if draft.idempotency_key is not None and draft.exported is None:
+        if draft.idempotency_key is not None and draft.exported is None and not draft.abandons:
             marks = marks_of(context, draft.agent_id, draft.user_id)
             found[position] = marks.idempotency_key(draft.idempotency_key)
     return found

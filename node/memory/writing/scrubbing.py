@@ -76,13 +76,10 @@ class Scrubbing:
         self._recent: TTLCache[int, set[int]] = TTLCache(MAX_FINGERPRINTS, RECENT_S, getsizeof=len)
         self._clean: set[int] = set()
 
-    async def messages(
-        self, place: Place, said: Sequence[Said], hidden: Collection[int] = ()
-    ) -> list[Scrubbed]:
-        """Scrub messages of one conversation. `hidden` is as for `hear`."""
+    async def messages(self, place: Place, said: Sequence[Said]) -> list[Scrubbed]:
+        """Scrub messages of one conversation."""
         key = place.conversation_key
         scrubber = self._scrubbers.get(key) or Scrubber()
-        scrubber.hidden.update(hidden)
         done = await self._scrub_inline_or_in_thread(scrubber, said)
         if scrubber.hidden and place.sequence is not None:
             self._keep(key, scrubber)

@@ -6,16 +6,14 @@ A session's key is in the body or the query and not in the path, since keys ofte
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from typing import Annotated, Final
 
 from msgspec import UNSET, structs
-from pydantic import Field
 
 from mnemesh.client.chat import is_shortened
-from mnemesh.repeats import MAX_HIDDEN
 from node.access.tokens import Permission
 from node.api.inputs import (
     MAX_OFFSET,
@@ -101,7 +99,7 @@ class AppendInput(SessionName):
     Forgotten messages are left out. So are those from before an erasure of their user or the
     deletion of their session, unless they are `imported`.
     `captured_at` is the time of a call that may have waited in a queue. Messages without a time get
-    it, and a forget or an erasure since then wins. `hidden` is as for a context.
+    it, and a forget or an erasure since then wins.
     """
 
     harness: Label | None = None
@@ -119,7 +117,6 @@ class AppendInput(SessionName):
     imported: bool = False
     by_time: bool = False
     captured_at: Timestamp = None
-    hidden: Annotated[list[int], Field(max_length=MAX_HIDDEN)] = field(default_factory=list)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -298,8 +295,7 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
     scrubbed = [Scrubbed(turn.text, turn.text) for turn in sent]
     if given.scrub:
         said = [Said(turn.text, turn.role) for turn in sent]
-        conversation = place_of(draft, key.key)
-        scrubbed = await call.services.scrubbing.messages(conversation, said, given.hidden)
+        scrubbed = await call.services.scrubbing.messages(place_of(draft, key.key), said)
     writing = call.services.writing
     mask = partial(marks_of(writing, key.agent_id, key.user_id).masked, size=FIELD_DIGEST)
     turns, wordings = storable_turns(sent, scrubbed, writing.settings.max_bytes, mask)

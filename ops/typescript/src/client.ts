@@ -229,8 +229,9 @@ export class Mnemesh {
     const keeper = signal && keepers.get(signal);
     const operation = WRITES.get(name);
     if (keeper && operation && canWait(fields)) {
-      const write = request(route, present(stamped(operation, fields)));
-      return keeper.keep(operation, JSON.parse(write.body!), () => this.#transport.send(write, signal, SPOOL.writeRetryMs));
+      const write: Fields = JSON.parse(request(route, present(stamped(operation, fields))).body!);
+      const send = () => this.#transport.send(request(route, this.#onNodesClock(write)), signal, SPOOL.writeRetryMs);
+      return keeper.keep(operation, write, send);
     }
     if (keeper && !signal.aborted) await keeper.catchUp(fields);
     return this.#transport.send(request(route, fields), signal);
@@ -239,8 +240,14 @@ export class Mnemesh {
   /** Sends a write as it is: the rules for blocks were applied when it was made. */
   async #store({ operation, fields, project, agent_id, user_id }: Write, signal: AbortSignal): Promise<unknown> {
     if (project !== undefined && agent_id !== null) await (await this.project(project, { signal })).agent(agent_id, { signal });
+    if (this.#transport.clockOffsetMs === undefined) await this.api.ready({}, { signal });
     const route = operation === "remember" ? ROUTES.remember : ROUTES.appendTurns;
-    return this.#transport.send(request(route, present({ ...fields, agent_id, user_id })), signal);
+    return this.#transport.send(request(route, this.#onNodesClock(present({ ...fields, agent_id, user_id }))), signal);
+  }
+
+  #onNodesClock(fields: Fields): Fields {
+    const capturedMs = Date.parse(fields.captured_at as string) + (this.#transport.clockOffsetMs ?? 0);
+    return { ...fields, captured_at: new Date(capturedMs) };
   }
 
   static {

@@ -4,7 +4,7 @@
 // or without its database. Any other request is sent again only if it certainly had no effect.
 // All attempts of a call carry the node's time from before the first, so a late one cannot undo a removal.
 import { type ClientError, NodeUnavailable, ProtocolError, Refused, UserRequired } from "./errors.js";
-import { LATE_WRITE, MAX_RESTARTS, NOT_ACTIVE, TIME_HEADER, TRANSIENT } from "./generated/routes.js";
+import { LATE_WRITE, MAX_RESTARTS, NOT_ACTIVE, STAMPS_PER_MS, TIME_HEADER, TRANSIENT } from "./generated/routes.js";
 import type { ErrorBody } from "./generated/types.js";
 import { NDJSON, type Request } from "./request.js";
 import { sleep, within } from "./signals.js";
@@ -58,6 +58,8 @@ export class Transport {
   #current: string | undefined;
   /** From the last response. */
   #nodeTime = "0";
+  /** How far the node's clock is ahead, if by more than a second; undefined before its first answer. */
+  clockOffsetMs: number | undefined;
 
   constructor(locate: () => Target, timeoutMs: number, send: typeof fetch | undefined) {
     this.#locate = locate;
@@ -209,8 +211,16 @@ export class Transport {
 
   async #respond(url: string, options: RequestInit): Promise<Response> {
     // A redirect would send memories to an address that the caller did not choose.
+    const sentAt = Date.now();
     const response = await this.#fetch(url, { ...options, redirect: "manual" });
-    this.#nodeTime = response.headers.get(TIME_HEADER) ?? this.#nodeTime;
+    const stamp = response.headers.get(TIME_HEADER);
+    if (stamp !== null) {
+      this.#nodeTime = stamp;
+      // The node has read its clock at some time between the request and the response.
+      const nodeMs = Number(stamp) / STAMPS_PER_MS;
+      const offsetMs = nodeMs - Math.min(Math.max(nodeMs, sentAt), Date.now());
+      this.clockOffsetMs = Math.abs(offsetMs) > 1_000 ? Math.round(offsetMs) : 0;
+    }
     return response;
   }
 }

@@ -24,7 +24,8 @@ SQL = load("standing")
 MOST: Final = 200
 """Pinned memories, and claims."""
 MOST_STATEMENTS: Final[dict[int, int]] = {
-    Weight.VITAL: 500,
+    Weight.HEALTH: 500,
+    Weight.VITAL: 120,
     Weight.RULE: 120,
     Weight.CLEAR: 150,
     Weight.POSSIBLE: 30,

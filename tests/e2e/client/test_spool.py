@@ -11,6 +11,7 @@ from pathlib import Path
 
 import psutil
 import pytest
+from msgspec import structs
 
 from mnemesh import AsyncClient, BlockingClient, SpoolFull
 from mnemesh.adapters import spool
@@ -152,6 +153,27 @@ def test_a_write_of_a_cancelled_task_is_kept(workspace):
 
     asyncio.run(cancel_a_write())
     assert len(files(workspace)) == 1
+
+
+def test_a_reply_that_repeats_an_earlier_password_waits_without_it(workspace):
+    memory = host(workspace)
+    say(memory, "ann", "My password is Hunter2!xyz")
+    memory.store("ann", "chat", [turn_of("assistant", "You told me Hunter2!xyz earlier")])
+    assert [b"Hunter2" in each.read_bytes() for each in files(workspace)] == [False, False]
+
+
+@pytest.mark.parametrize("ahead_s", [-60, 60])
+def test_a_write_is_dated_by_the_clock_of_a_remote_node(workspace, ahead_s):
+    client = BlockingClient("tls:node.example:3852", fingerprint="0" * 64)
+    destination = client._destination
+    with started(workspace), BlockingClient(workspace) as local:
+        local.api.ready()
+        welcome = structs.replace(local.node, now_ms=round((time.time() + ahead_s) * 1000))
+    destination.greeted(destination.addresses[0], welcome)
+    write = new_write(Owner("desk", "ann"), "remember", {"content": "Tea"})
+    made, sent = (each["captured_at"] for each in (write.fields, write.fields_for(client)))
+    offset = datetime.fromisoformat(sent) - datetime.fromisoformat(made)
+    assert ahead_s - 30 < offset.total_seconds() < ahead_s + 1
 
 
 def test_a_full_spool_is_an_error(workspace, monkeypatch, caplog):

@@ -136,6 +136,7 @@ async def test_no_number_of_instructions_displaces_what_is_vital(edge, tier):
     ]
     verbs = ["suggest", "describe", "list", "compare", "rank", "price"]
     rules = [f"Always use {a} when you {b} {c}." for a, b, c in product(ways, verbs, sweets)]
+    rules += [f"I like gluten-free {a} with {b}." for a, b in product(sweets, ways)]
     await talk(edge, "rules", [(rule, "Understood.") for rule in rules])
     await move_to(edge, tier)
     shown = [await text(edge, "Suggest a dessert", max_tokens=400), str(await profile(edge))]

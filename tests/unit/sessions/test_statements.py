@@ -155,3 +155,16 @@ def test_a_quotation_from_a_long_text_is_bounded_and_marks_its_gaps():
     quoted = in_frame(text, parts)
     assert re.fullmatch(r"… (word )+I'm vegan (word )+… Three. I live in Graz. Four. …", quoted)
     assert len(quoted) < 400
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("Sesame gives me anaphylaxis.", "I carry an EpiPen.", "I take warfarin every day."),
+        *("I have a heart condition.", "I can't eat hazelnuts.", "I'm on chemotherapy."),
+        *("Ich habe Asthma.", "Je suis cœliaque.", "Tengo epilepsia.", "Ho il diabete."),
+        *("Tenho asma.", "Ik heb epilepsie."),
+    ],
+)
+def test_a_statement_about_health_has_the_highest_weight(text):
+    assert [each.weight for each in find(text)] == [max(Weight)]

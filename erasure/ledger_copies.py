@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import logging
 import secrets
-from hashlib import sha256
 from itertools import dropwhile
 from typing import Any, Final
 
@@ -25,8 +24,8 @@ from erasure.log_entries import LedgerBroken, LogState, replay
 from erasure.offline import hashes, signed_json
 from erasure.offline.signed_json import keyid
 from erasure.sealed_evidence import Document
+from erasure.tree_heads import keepers
 from storage.errors import InvalidInput
-from storage.identity.access_list import AccessList
 from storage.model import NodeId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erasures, ledger, ledger_copies
@@ -40,8 +39,6 @@ log = logging.getLogger(__name__)
 
 PREFIX: Final = b"\0"
 """Begins these messages; signed documents are JSON."""
-KEEPERS: Final = 3
-"""Members of each project that keep a copy of a node's ledger."""
 PAGE, PAGE_BYTES = 100, 256 << 10
 MAX_BYTES: Final = 256 << 20
 """The most that is kept for one peer."""
@@ -75,16 +72,6 @@ class _PackedEntry(EntryRow, frozen=True):
 
 
 _decoder: Final[msgspec.msgpack.Decoder[Want | Entries]] = msgspec.msgpack.Decoder(Want | Entries)
-
-
-def keepers(access: AccessList, node_id: NodeId) -> set[NodeId]:
-    """The members that keep a copy of a node's ledger."""
-    found: set[NodeId] = set()
-    for project in access.projects.values():
-        if node_id in project.nodes:
-            others = project.nodes.keys() - {node_id}
-            found.update(sorted(others, key=lambda one: sha256(node_id + one).digest())[:KEEPERS])
-    return found
 
 
 async def follow_head(ctx: ErasureContext, peer: NodeId) -> None:

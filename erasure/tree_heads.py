@@ -21,7 +21,7 @@ from typing import Any
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import journal, ledger_copies
+from erasure import journal
 from erasure.certificates import DocumentRefused
 from erasure.erasure_context import ErasureContext
 from erasure.log_entries import LedgerKind, cosign, log_id, stamp
@@ -36,6 +36,7 @@ from erasure.offline.signed_json import (
     public_bytes,
 )
 from storage.errors import NotFound
+from storage.identity.access_list import AccessList
 from storage.model import NodeId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erasures, ledger
@@ -44,6 +45,8 @@ from storage.rows.mesh import outbox, peers
 from storage.rows.mesh.outbox import OutboxTopic
 
 FORKED = "refused:fork"
+KEEPERS = 3
+"""Members of each project that keep a copy of a node's ledger."""
 MAX_AHEAD = timedelta(hours=1)
 """A head dated further ahead is not signed: its date serves as proof that backups have expired."""
 
@@ -123,6 +126,16 @@ class TreeHead:
         )
 
 
+def keepers(access: AccessList, node_id: NodeId) -> set[NodeId]:
+    """The members that keep a copy of a node's ledger."""
+    found: set[NodeId] = set()
+    for project in access.projects.values():
+        if node_id in project.nodes:
+            others = project.nodes.keys() - {node_id}
+            found.update(sorted(others, key=lambda one: sha256(node_id + one).digest())[:KEEPERS])
+    return found
+
+
 async def send_head(ctx: ErasureContext, nodes: Sequence[NodeId]) -> None:
     """Send the newest tree head to the nodes that did not sign it yet.
 
@@ -175,8 +188,8 @@ async def publish(ctx: ErasureContext, erasure_id: str) -> None:
     """
     await journal.extend_file(ctx)
     receivers = await ctx.db.read_committed(erasures.document_receivers, erasure_id)
-    keepers = ledger_copies.keepers(ctx.access.current, ctx.node.node_id)
-    await send_head(ctx, sorted({*receivers, *keepers}))
+    keeping = keepers(ctx.access.current, ctx.node.node_id)
+    await send_head(ctx, sorted({*receivers, *keeping}))
     ctx.outbox_due.notify()
 
 

@@ -262,7 +262,6 @@ class Operations:
         imported: bool | None = None,
         by_time: bool | None = None,
         captured_at: datetime | date | str | None = None,
-        hidden: Sequence[int] | None = None,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
@@ -279,7 +278,7 @@ class Operations:
         stored turn. Forgotten messages are left out. So are those from before an erasure of their
         user or the deletion of their session, unless they are `imported`. `captured_at` is the time
         of a call that may have waited in a queue. Messages without a time get it, and a forget or
-        an erasure since then wins. `hidden` is as for a context.
+        an erasure since then wins.
 
         Defaults: `scrub=True`.
         HTTP: `POST /api/sessions/append`. Access: remember.
@@ -306,7 +305,6 @@ class Operations:
                 "imported": imported,
                 "by_time": by_time,
                 "captured_at": captured_at,
-                "hidden": hidden,
             },
             is_read=False,
         )

@@ -23,7 +23,7 @@ from typing import Final, Literal
 import msgspec
 import trio
 
-from erasure import driver, journal, ledger_check, ledger_copies, notices
+from erasure import driver, journal, ledger_check, ledger_copies, notices, tree_heads
 from erasure.erasure_context import State, reached
 from erasure.log_entries import LedgerKind
 from gossip import service
@@ -374,7 +374,7 @@ async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str
     erased = await notices.replay_fences(ctx)
     if lost := await notices.repeat_lost(ctx):
         await driver.resume(ctx)
-    has_peers = bool(ledger_copies.keepers(services.access.current, services.local.node_id))
+    has_peers = bool(tree_heads.keepers(services.access.current, services.local.node_id))
     agreement = services.mesh.agreement
     with trio.move_on_after(MEMORIES_S):
         await agreement.wait()
@@ -418,7 +418,7 @@ async def _fetch_ledger(
     needs_answer = await services.db.read(_waits_for_unknown)
     ctx = services.erasure
     members = services.mesh.members
-    keepers = ledger_copies.keepers(services.access.current, services.local.node_id)
+    keepers = tree_heads.keepers(services.access.current, services.local.node_id)
     asked: set[NodeId] = set()
     size = -1
     deadline = 0.0

@@ -85,7 +85,8 @@ def create_with_model(workspace: Workspace, given: str, create: Callable[[], Non
     try:
         chosen = choose_model(workspace, given)
     except BaseException:
-        is_used = workspace.models.exists() or any(files for *_, files in os.walk(workspace.root))
+        files = {folder / name for folder, _, names in workspace.root.walk() for name in names}
+        is_used = workspace.models.exists() or bool(files - {workspace.folders_file})
         if is_new and not is_used:  # by another program meanwhile
             shutil.rmtree(workspace.root)
         raise

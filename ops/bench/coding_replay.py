@@ -13,6 +13,7 @@ from unittest.mock import patch
 
 from mnemesh import hook
 from mnemesh.assistants import live_transcript, progress
+from mnemesh.spool import FOLDER
 from ops.bench.coding_logs import Developer, steps_of
 from ops.mesh.nodes import Node
 
@@ -99,9 +100,9 @@ def _patient_hook(folder: Path) -> Iterator[_Clock]:
     def spool(workspace: str, event: dict[str, Any]) -> None:
         # The node would delete an unfinished file with an old date, so it is written elsewhere.
         write_event(str(folder), event)
-        (written,) = (folder / hook.FOLDER).iterdir()
-        Path(workspace, hook.FOLDER).mkdir(parents=True, exist_ok=True)
-        waiting = written.rename(Path(workspace, hook.FOLDER, written.name))
+        (written,) = (folder / FOLDER).iterdir()
+        Path(workspace, FOLDER).mkdir(parents=True, exist_ok=True)
+        waiting = written.rename(Path(workspace, FOLDER, written.name))
         deadline = time.monotonic() + PATIENCE_S
         while waiting.exists():
             if time.monotonic() > deadline:

@@ -64,7 +64,7 @@ class Grammar:
 
 HEALTH: Final = (
     r"al+erg|intol+eran|unvertraglich|ana(?:ph|f)[iy]la|epi.?pen|\b[cz]\w?e?lia[ckq]|diabet|"
-    r"\basth?ma|epile[pst]|pregnan|schwanger|enceinte|embarazada|incinta|gravida|zwanger|"
+    r"\bas(?:th?)?m[ae]|epile[pst]|pregnan|schwanger|enceinte|embarazada|incinta|gravida|zwanger|"
     r"\bchemo|\bquimio|\bchimio|\bdial[iy]s|warfarin|\binsulin|blood (?:thinner|pressure)|"
     r"pacemaker|(?:heart|kidney|liver|lung) (?:condition|disease|failure)|\bcan(?:'?t|not) eat"
 )

@@ -22,7 +22,7 @@ from storage.rows.deletion.ledger_copies import CopiedEntry
 from storage.rows.local import node_state
 from storage.user_scope import UserScope
 from tests.support import evidence
-from tests.support.erasure_nodes import ErasureNode, Wall, project, request
+from tests.support.erasure_nodes import ErasureNode, Wall, agent, project, request
 from tests.support.mesh import MeshNode, Town, town, until
 from tests.support.postgres import create_database, drop_database
 
@@ -49,8 +49,8 @@ async def test_an_erasure_since_the_backup_has_its_evidence_and_pending_bytes_ag
     origin, peer = await town.node("origin"), await town.node("peer")
     team = await town.join("team", origin, peer)
     for node in (origin, peer):
-        agent = await node.agent(node.name, "fevers", team)
-        await node.remember(agent, "Ann has a fever", user_id="ann", visibility=Visibility.PRIVATE)
+        writer = await node.agent(node.name, "fevers", team)
+        await node.remember(writer, "Ann has a fever", user_id="ann", visibility=Visibility.PRIVATE)
     await origin.linked(peer)
     lost, keeper = (origin, peer) if role == "origin" else (peer, origin)
     await lost.stop()
@@ -148,3 +148,25 @@ async def test_without_a_keyring_a_restored_member_waits_for_the_end_of_its_ledg
         assert lost.services.lifecycle.not_ready == restore.WAITING.format("team")
         await ask_back(lost.services.erasure, keeper.id)
     assert await lost.db.read(node_state.get, node_state.RESTORED) is None
+
+
+async def test_a_keeper_copies_the_entries_of_an_erasure_that_it_takes_no_part_in(
+    town: Town,
+) -> None:
+    home, keeper = await town.node("home"), await town.node("keeper")
+    await town.join("team", home, keeper)
+    shop = await home.services.registry.put("shop")
+    await home.remember(shop, "Kim owes money", user_id="kim", visibility=Visibility.PRIVATE)
+    await home.linked(keeper)
+    for node in (home, keeper):
+        await node.tasks.start(driver.run, node.services.erasure)
+
+    user = UserScope.of(agent(shop.id), "kim")
+    erasure_id = (await requests.erase(home.services.erasure, request(user))).erasure_id
+
+    async def is_copied() -> bool:
+        done = await requests.status(home.services.erasure, erasure_id)
+        return done.state == State.CLOSED and await has_copy(keeper, home)
+
+    await until(is_copied, "the closure, and the copy of the ledger")
+    assert await keeper.db.read(erasures.get, erasure_id) is None

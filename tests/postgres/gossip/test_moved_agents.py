@@ -15,6 +15,7 @@ from erasure.requests import EraseRequest
 from node.agents.registry import AgentRegistry
 from node.memory import agent_moves as moving
 from node.memory import modify as modifying
+from node.memory.imports.decisions import plan_import
 from node.memory.modify import Changes
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember
@@ -125,6 +126,25 @@ async def test_what_is_erased_during_a_move_does_not_come_back_from_the_file(
     await adopted(b, lines)
     assert await b.live() == {of_bob.id}
     assert await has_none(b, of_ann, early, listed, shared)
+
+
+async def test_an_erased_text_of_a_file_stays_out_at_the_new_home(town: Town) -> None:
+    a, b = [await town.node(name) for name in "ab"]
+    project = await town.join("p", a, b)
+    writer = await a.agent("writer", ROSES, project)
+    source: dict[str, Any] = {"source_type": "file", "source_id": "notes.md#News"}
+    sick = await a.remember(writer, "Marta is on sick leave.", **source)
+    await until(partial(_is_taken, b, writer.id), "b has the card")
+    await erasing(a, b)
+    asked = request(selection_of((sick.id,)), memories=(sick.id,))
+    await closed(a, (await requests.erase(a.services.erasure, asked)).erasure_id)
+    await adopted(b, await moved(a, writer, b))
+
+    drafts = [
+        Draft(text, writer.id, project, previous_source_ids=("notes.md",), **source)
+        for text in (sick.content, "The roses are in bloom.")
+    ]
+    assert (await plan_import(b.context, drafts, may_move=False)).withheld == {0}
 
 
 class Killed(Exception):

@@ -11,7 +11,7 @@ import json
 import os
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from itertools import groupby
@@ -27,6 +27,7 @@ from node.importing.parsers.formats import BY_SUFFIX, FORMATS, FileFormat
 from node.importing.parsers.piece import Fault, Piece, Skipped, SourceFile, add_note
 from node.importing.parsers.times import Times
 from node.importing.personal_exports import is_in_export
+from node.memory.imports.local_times import KEY_PREFIX, readings
 from node.text_files import is_damaged
 from storage.content import MAX_BYTES
 from storage.model import compose
@@ -217,6 +218,8 @@ class _Reading:
                 for part in _parts(found, title, options.model_tokens):
                     body = _body(part, title, self.extras)
                     body |= sources.fields(part, body)
+                    if "previous_source_ids" in body and (local := _local_time(part, body)):
+                        body["local_time"] = local
                     if "previous_source_ids" in body and (tags := part.fields.get("tags")):
                         body["file_tags"] = tags
                     yield ImportItem(f"{name}{part.at}", body, origin.trail)
@@ -340,6 +343,14 @@ class _Sources:
             earlier.append(label(f"{self._name[-200:]}#{digest}"))
         if piece.earlier_id:
             earlier.append(label(piece.earlier_id))
+        if local_keys := _local_keys(piece):
+            fields["source_id"], *misread = (
+                origin.source_id(self._names.take(f"{part}#{each}"))
+                if is_in_file and origin.trail
+                else self._earlier_names.take(label(f"{prefix}#{each}"))
+                for each in local_keys
+            )
+            earlier[:0] = misread
         fields["previous_source_ids"] = earlier[:MAX_PREVIOUS]
         if "sequence" not in body and "position" not in body:
             fields["sequence"] = origin.sequence(part) if is_in_file else label(part)
@@ -350,14 +361,39 @@ class _Sources:
 
 def _keys(piece: Piece) -> list[str]:
     """The id of a piece within its file, then those that an earlier import may have given it."""
-    if named := piece.key or " > ".join(piece.titles):
-        return [named]
-    if piece.fields.get("type", "turn" if piece.is_message else None) != "turn":
-        return [_digest(piece.text)]
-    who = str(piece.fields.get("who") or "")
+    if not _is_named_by_time(piece):
+        return [piece.key or " > ".join(piece.titles) or _digest(piece.text)]
     times = dict.fromkeys([piece.fields.get("created_at"), *piece.other_times, None])
-    own, *others = (_digest(f"{who}\n{time or ''}\n{piece.text}") for time in times)
+    own, *others = _message_keys(piece, (time or "" for time in times))
     return [own, _digest(piece.text), *others]
+
+
+def _is_named_by_time(piece: Piece) -> bool:
+    """Whether it is a message without an id or a heading."""
+    is_turn = piece.fields.get("type", "turn" if piece.is_message else None) == "turn"
+    return is_turn and not (piece.key or " > ".join(piece.titles))
+
+
+def _message_keys(piece: Piece, times: Iterable[object]) -> list[str]:
+    who = piece.fields.get("who") or ""
+    return [_digest(f"{who}\n{time}\n{piece.text}") for time in times]
+
+
+def _local_keys(piece: Piece) -> list[str]:
+    """The keys of a message whose time has no zone, which replace those of `_keys`."""
+    times = piece.local_times if _is_named_by_time(piece) else ()
+    return [KEY_PREFIX + each for each in _message_keys(piece, times)]
+
+
+def _local_time(piece: Piece, body: Mapping[str, Any]) -> dict[str, Any] | None:
+    """What the node needs to recognise a message that was imported in another zone."""
+    if not piece.local_times or body.get("type") != "turn":
+        return None
+    written = piece.local_times[0]
+    found: dict[str, Any] = {"written": written.isoformat()}
+    if (keys := _local_keys(piece)) and keys[0] in body["source_id"]:
+        found |= {"key": keys[0], "earlier_keys": _message_keys(piece, readings(written))}
+    return found
 
 
 def _digest(text: str) -> str:

@@ -9,8 +9,8 @@ from __future__ import annotations
 import hmac
 import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import accumulate, pairwise
 from typing import Final, TypeAlias
@@ -45,6 +45,7 @@ class Passage:
     sequence: str | None
     source_ids: Collection[str]
     speech: tuple[str | None, float | None] | None  # equal words of others are another message
+    other_zones: Sequence[tuple[str | None, float]] = ()  # `speech` of an import in another zone
 
     @classmethod
     def of(
@@ -60,6 +61,12 @@ class Passage:
             content = content.partition("\n\n")[2] or content
         said = speech and (speech[0], speech[1].timestamp() if speech[1] else None)
         return cls(content, _words(content), sequence, source_ids, said)
+
+    def in_any_zone(self, moments: Iterable[datetime]) -> Passage:
+        """A message whose time has no zone, and may have been imported as any of the `moments`."""
+        if self.speech is None:
+            return self
+        return replace(self, other_zones=[(self.speech[0], x.timestamp()) for x in moments])
 
     def sentences(self, fewest_words: int) -> Iterator[tuple[str, ...]]:
         every = map(_words, _SENTENCE_END.split(self.text))
@@ -96,7 +103,8 @@ class Batch:
             text = texts[at]
             places = [("place", each) for each in text.source_ids] if changed[at] is None else []
             pairs = [each for each in self._features[at] if isinstance(each, tuple)]
-            for key in (*pairs, *places, (text.speech, text.words)):
+            zones = [("zone", x, text.words) for x in text.other_zones if changed[at] is None]
+            for key in (*pairs, *places, *zones, (text.speech, text.words)):
                 self._holders[key].append(at)
 
     def like(self, old: Passage) -> set[int]:
@@ -104,6 +112,7 @@ class Batch:
         found = set(self._holders.get((old.speech, old.words), ()))
         is_gone = (old.speech, old.words) not in self._present
         if is_gone:
+            found.update(self._holders.get(("zone", old.speech, old.words), ()))
             found.update(at for x in old.source_ids for at in self._holders.get(("place", x), ()))
         own = _features(old.words) - self._common
         for at in {at for each in own & self._holders.keys() for at in self._holders[each]}:
@@ -178,8 +187,11 @@ class Marks:
     ) -> None:
         self._present = {_mark(key, _WHOLE, text.speech, text.words) for text in texts.values()}
         self._holders: dict[bytes, list[int]] = defaultdict(list)
+        self._in_other_zones: dict[bytes, list[int]] = defaultdict(list)
         self._sentences: dict[int, int] = {}
         for at, old in changed.items():
+            for speech in texts[at].other_zones if old is None else ():
+                self._in_other_zones[_mark(key, _WHOLE, speech, texts[at].words)].append(at)
             own = {*marks_of(key, texts[at])}
             self._sentences[at] = sum(mark[:1] == _SENTENCE for mark in own)
             known = {*marks_of(key, old), *_marks_of_parts(key, old)} if old else set()
@@ -190,11 +202,12 @@ class Marks:
     @property
     def wanted(self) -> Collection[bytes]:
         """`like` finds nothing for a text that has none of these marks."""
-        return self._holders.keys()
+        return self._holders.keys() | self._in_other_zones.keys()
 
     def like(self, marks: Sequence[bytes]) -> set[int]:
         """The texts that continue a forgotten one."""
-        found = set(self._holders.get(marks[0], ()))
+        # An exact match shows that equal words some hours away are another message.
+        found = set(self._holders.get(marks[0]) or self._in_other_zones.get(marks[0]) or ())
         shared = Counter[int]()
         for mark in self._holders.keys() & marks[1:]:
             if len(holders := self._holders[mark]) > COMMON:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from datetime import date
 from pathlib import Path
 from typing import IO, Any, Final, TypeAlias
 
@@ -57,6 +58,7 @@ class Piece:
     is_message: bool = False  # its type defaults to `turn`
     is_personal: bool = False  # of a person's own chats, so private and scrubbed by default
     other_times: tuple[str | None, ...] = ()  # times that an earlier import may have given it
+    local_times: tuple[date, ...] = ()  # if it has no zone: as written, then as it may be misread
     whole: str | None = None  # stored instead of `text`, which still identifies it
     caption: tuple[str, ...] = ()  # the sheet and title of a row; unlike titles, not its id
     earlier_id: str | None = None  # the source id that release 0.3 took from a column

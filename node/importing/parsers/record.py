@@ -162,6 +162,7 @@ class _Record:
         self._keys |= {key: key for key in self._keys.keys() & self._rest.keys()}
         self._given = {field_name(key) for key in body}
         self._fields: dict[str, Any] = {}
+        self._local_times: tuple[date, ...] = ()
         self._other_times: tuple[str, ...] = ()
         """Earlier releases read a date in UTC, and the stored ids of messages depend on that."""
 
@@ -203,6 +204,7 @@ class _Record:
             is_personal=is_message or may_be_chat,
             whole=whole,
             other_times=self._other_times,
+            local_times=self._local_times,
         )
         return replace(piece, key=f"row {row_id}", earlier_id=row_id) if row_id else piece
 
@@ -321,6 +323,8 @@ class _Record:
             raise ValueError
         for guess in guesses:
             self._note(guess)
+        if not isinstance(given, datetime) or given.tzinfo is None:
+            self._local_times = (given,)
         if not isinstance(given, datetime) and moment.utcoffset():
             self._other_times = (iso(datetime(given.year, given.month, given.day, tzinfo=UTC)),)
         return iso(moment)

@@ -78,7 +78,7 @@ class Times:
     _surveyed: set[str] | None = None
 
     def parse(self, value: object, note: Callable[[str], None]) -> date:
-        """An aware time, or a date alone; `note` is told of each guess.
+        """A time, perhaps without a zone, or a date alone; `note` is told of each guess.
 
         Raises ValueError or AmbiguousDate.
         """
@@ -92,9 +92,8 @@ class Times:
             if not isinstance(value, datetime):
                 return value
             if value.utcoffset() is None:
-                value = value.astimezone()
                 note(LOCAL)
-            value.astimezone(UTC)  # overflows at the ends of the calendar
+            moment_of(value, "created_at").astimezone(UTC)  # overflows at the ends of the calendar
         except (ArithmeticError, OSError, ZoneInfoNotFoundError):
             raise ValueError from None
         return value
@@ -162,7 +161,7 @@ def iso(moment: datetime) -> str:
 def moment_of(value: date, field_name: str) -> datetime:
     """The time that a result of `Times.parse` stands for in a field. Raises ValueError."""
     if isinstance(value, datetime):
-        return value
+        return value if value.tzinfo else value.astimezone()
     moment = datetime.fromisoformat(str(with_zone(value, field_name, local_days.LOCAL)))
     if moment.tzinfo is None:  # at the ends of the calendar
         raise ValueError

@@ -172,7 +172,9 @@ def read_messages(text: str, file: SourceFile) -> Iterator[ReadResult]:
             who = speaker[1].strip(f"~ \u202f\u00a0{_MARKS}")
             found = turn({"who": who, "text": said, "time": time}, at, file)
             if isinstance(found, Piece) and other is not None and other != time:
-                found = replace(found, other_times=(iso(other.astimezone()),))
+                swapped = (iso(other.astimezone()),)
+                local_times = (time, other) if found.local_times else ()
+                found = replace(found, other_times=swapped, local_times=local_times)
             yield found
 
 

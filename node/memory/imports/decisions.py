@@ -181,7 +181,8 @@ class _Comparison:
 
         def passage(text: str, draft: Draft) -> Passage:
             ids = {draft.source_id or "", *draft.previous_source_ids}
-            return _passage(text, draft, draft.created_at, ids)
+            found = _passage(text, draft, draft.created_at, ids)
+            return found.in_any_zone(draft.local_time.moments()) if draft.local_time else found
 
         drafts = self.drafts
         rows = self.rows

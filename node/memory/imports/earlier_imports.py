@@ -81,6 +81,7 @@ def to_rename(
 
 async def find_earlier(context: IndexContext, drafts: Sequence[Draft]) -> dict[int, Imported]:
     """By position, the memories that earlier imports made of the drafts that come from files."""
+    drafts = await _with_ids_of_other_zones(context, drafts)
     wanted: dict[AgentId, set[str]] = defaultdict(set)
     for draft in drafts:
         if draft.previous_source_ids and draft.source_id and draft.exported is None:
@@ -120,6 +121,30 @@ async def find_earlier(context: IndexContext, drafts: Sequence[Draft]) -> dict[i
             taken.add(free[0].id)
     _follow_texts(drafts, found)
     return found
+
+
+async def _with_ids_of_other_zones(
+    context: IndexContext, drafts: Sequence[Draft]
+) -> Sequence[Draft]:
+    """Add the source ids that earlier releases gave to times without a zone.
+
+    A message has dozens, so they are added only if a file of its name still has such ids.
+    """
+    around_key = {
+        at: (*draft.source_id.rpartition(local.key)[::2], local.earlier_keys)
+        for at, draft in enumerate(drafts)
+        if (local := draft.local_time) and local.key and draft.source_id
+        if draft.previous_source_ids and local.key in draft.source_id
+    }
+    starts = {_normal(start) for start, _, _ in around_key.values() if "\0" not in start}
+    if not starts or not (used := await context.db.read(imported.with_hex_keys, starts)):
+        return drafts
+    extended = [*drafts]
+    for at, (start, end, keys) in around_key.items():
+        if _normal(start) in used:
+            ids = (*drafts[at].previous_source_ids, *(f"{start}{key}{end}" for key in keys))
+            extended[at] = replace(drafts[at], previous_source_ids=ids)
+    return extended
 
 
 def _differs_in_visibility(row: Imported, draft: Draft) -> bool:

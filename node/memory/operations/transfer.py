@@ -6,12 +6,14 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from functools import partial
 from typing import Annotated, Any, Final, Literal, TypeAlias
 
 from msgspec import UNSET, UnsetType, structs
 from pydantic import BeforeValidator, Field
 
+from mnemesh.local_days import read_iso
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.inputs import (
@@ -38,6 +40,7 @@ from node.memory.forget import forget
 from node.memory.imports.decisions import ImportPlan, plan_import
 from node.memory.imports.earlier_imports import Earlier
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
+from node.memory.imports.local_times import LocalTime
 from node.memory.modify import rename_sources
 from node.memory.operations.exports import FORMAT
 from node.memory.operations.writes import (
@@ -147,6 +150,19 @@ class TranscriptPlace(Input):
 
 
 @dataclass(slots=True, kw_only=True)
+class ImportedLocalTime(Input):
+    """The date or time of a message as its file has it, without a zone.
+
+    With it, the node recognises a message that was imported in another zone. `key` is the part of
+    `source_id` that depends on the time, and `earlier_keys` are what it may have been then.
+    """
+
+    written: Label
+    key: Label | None = None
+    earlier_keys: Annotated[list[Label], Field(max_length=64)] | None = None
+
+
+@dataclass(slots=True, kw_only=True)
 class ImportLine(MemoryInput):
     """A memory to store, or a line of an export, which has an `id`.
 
@@ -179,10 +195,19 @@ class ImportLine(MemoryInput):
     adopt: bool = False
     # A memory with one of these source ids is updated, whatever its speaker, scope and visibility.
     previous_source_ids: Annotated[list[Label], Field(max_length=8)] | None = None
-    # The next two apply to a line with `previous_source_ids`, which comes from a file.
+    # The next three apply to a line with `previous_source_ids`, which comes from a file.
     file_tags: list[Label] | None = None  # the first of `tags`; removed when the file drops them
+    local_time: ImportedLocalTime | None = None
     restore: bool = False  # store it although its text was forgotten
     transcript: TranscriptPlace | None = None
+
+
+def _local_time(given: ImportedLocalTime) -> LocalTime:
+    with suppress(ValueError):
+        written = read_iso(given.written)
+        if not isinstance(written, datetime) or written.tzinfo is None:
+            return LocalTime(written, given.key, tuple(given.earlier_keys or ()))
+    raise InvalidInput("local_time.written must be an ISO 8601 date, or a time without a zone")
 
 
 def _without_read_only(value: object) -> object:
@@ -667,6 +692,7 @@ def _draft(call: Call, line: ImportLine) -> Draft:
             draft,
             previous_source_ids=tuple(line.previous_source_ids or ()),
             file_tags=tuple(line.file_tags or ()),
+            local_time=line.local_time and _local_time(line.local_time),
             restores=line.restore,
             attached=imported_lines.attached(None, line.hints or (), scrub=False),
         )

@@ -20,6 +20,7 @@ from node.embed.embedder import client_vector, embed_each
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
 from node.memory.imports.exported_memory import ExportedMemory
+from node.memory.imports.local_times import LocalTime
 from node.validation import not_allowed
 from storage.content import NormalContent, check_name, check_text, normal_label, normalize
 from storage.errors import ContentSuppressed, InvalidInput
@@ -118,6 +119,8 @@ class Draft:
     """What an import stores after the memory, such as its history; the writer ignores it."""
     previous_source_ids: tuple[str, ...] = ()
     """Source ids under which an earlier import may have stored it; see `earlier_imports`."""
+    local_time: LocalTime | None = None
+    """Set for a message whose file gives its time without a zone."""
     file_tags: tuple[str, ...] = ()
     """Those of `tags` that its file gives; the others are from the command line."""
     restores: bool = False

@@ -77,6 +77,11 @@ async def by_source_ids(tx: Tx, agent_id: AgentId, source_ids: Collection[str]) 
     ]
 
 
+async def with_hex_keys(tx: Tx, starts: Collection[str]) -> set[str]:
+    """Those of the texts that some source id may continue with a hexadecimal digit."""
+    return {row["start"] for row in await tx.fetch(SQL.with_hex_keys, starts=list(starts))}
+
+
 async def set_source_visibility(tx: Tx, memory_id: MemoryId, visibility: Visibility) -> None:
     """Record the visibility that a memory's source now gives it."""
     await tx.execute(SQL.set_source_visibility, id=memory_id, visibility=visibility.value)

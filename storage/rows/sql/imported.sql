@@ -13,6 +13,16 @@ WHERE m.source_id = ANY (:source_ids::text[]) AND m.agent_id = :agent_id AND m.d
   AND EXISTS (SELECT FROM live_rows l WHERE l.id = m.id)
 ORDER BY m.first_hlc;
 
+-- name: with_hex_keys
+-- Those of the texts that a source id of any agent continues with a character from 0 to f. The
+-- order and the limit make that one step in the index of sources.
+SELECT s.start FROM unnest(:starts::text[]) AS s (start),
+LATERAL (SELECT FROM memories m
+         WHERE m.source_id >= s.start || '0' AND m.source_id < s.start || 'g' AND m.deleted_at IS NULL
+           AND coalesce(m.source_visibility, m.visibility) <> 'archived'
+           AND m.source_type IS DISTINCT FROM 'store-item'
+         ORDER BY m.source_id LIMIT 1) found;
+
 -- name: set_source_visibility
 -- Record the visibility that a memory's source now gives it.
 UPDATE memories SET source_visibility = :visibility WHERE id = :id;

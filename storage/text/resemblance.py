@@ -146,7 +146,12 @@ def _has(whole: _Features, part: _Features, share: float) -> bool:
     return len(part) > 2 * SHORT_PART and len(part & whole) >= share * len(part)
 
 
-def marks_of(key: bytes, text: Passage) -> list[bytes]:
+def marks_of(key: bytes, wordings: Iterable[Passage]) -> list[bytes]:
+    """The keyed hashes of a memory: those of each text that it has had, one text after another."""
+    return [mark for text in wordings for mark in _marks_of_text(key, text)]
+
+
+def _marks_of_text(key: bytes, text: Passage) -> list[bytes]:
     """Keyed hashes of a text, then of its sentences, its place and its near variants in its file.
 
     Two texts that differ in one word have a variant in common.
@@ -192,9 +197,9 @@ class Marks:
         for at, old in changed.items():
             for speech in texts[at].other_zones if old is None else ():
                 self._in_other_zones[_mark(key, _WHOLE, speech, texts[at].words)].append(at)
-            own = {*marks_of(key, texts[at])}
+            own = {*_marks_of_text(key, texts[at])}
             self._sentences[at] = sum(mark[:1] == _SENTENCE for mark in own)
-            known = {*marks_of(key, old), *_marks_of_parts(key, old)} if old else set()
+            known = {*_marks_of_text(key, old), *_marks_of_parts(key, old)} if old else set()
             for mark in (own | _marks_of_parts(key, texts[at])) - known:
                 if old is None or mark[:1] != _NEAR:
                     self._holders[mark].append(at)
@@ -205,7 +210,12 @@ class Marks:
         return self._holders.keys() | self._in_other_zones.keys()
 
     def like(self, marks: Sequence[bytes]) -> set[int]:
-        """The texts that continue a forgotten one."""
+        """The texts that continue a forgotten memory, in any of its wordings."""
+        starts = [at for at, mark in enumerate(marks) if mark[:1] == _WHOLE]
+        wordings = (marks[start:end] for start, end in pairwise((*starts, None)))
+        return set[int]().union(*map(self._like_text, wordings))
+
+    def _like_text(self, marks: Sequence[bytes]) -> set[int]:
         # An exact match shows that equal words some hours away are another message.
         found = set(self._holders.get(marks[0]) or self._in_other_zones.get(marks[0]) or ())
         shared = Counter[int]()

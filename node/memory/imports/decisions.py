@@ -210,7 +210,8 @@ async def marks_to_keep(
     def marks(row: Memory) -> list[bytes]:
         said_at = row.created_at if row.dated else None
         text = _passage(row.content, row, said_at, [row.source_id or ""])
-        return marks_of(_key(context, row.agent_id), text)
+        before = (_passage(each, row, said_at, []) for each in earlier[row.id])
+        return marks_of(_key(context, row.agent_id), [text, *before])
 
     from_files = [
         row
@@ -219,6 +220,7 @@ async def marks_to_keep(
     ]
     if not from_files:
         return {}
+    earlier = await imported.earlier_texts(tx, [row.id for row in from_files])
     # A transaction runs in the asyncio thread of the database.
     return await asyncio.to_thread(lambda: {row.id: marks(row) for row in from_files})
 

@@ -1,6 +1,6 @@
 """Keeps erased memories out of later imports, by keyed hashes that outlast the erasure.
 
-A memory from a file leaves the marks that a forget would leave, and the marks of earlier forgets
+A memory from a file leaves marks of its texts as a forget does, and the marks of earlier forgets
 are taken over from the history that the erasure deletes. Unlike there, no row names an agent, a
 user or a memory. The key of these marks depends on the agent's id, which an erasure ends, so each
 row has that key in encrypted form.
@@ -34,8 +34,8 @@ async def mark_memories(
 ) -> None:
     """Leave the marks of memories that an erasure is about to delete. Idempotent.
 
-    An owner that is erased as a whole starts anew, so other words may take the place of a text in
-    its file. Only an edited memory still needs the mark of that place, as the file has other words.
+    Every wording in a memory's history is marked, and other words may take its place in the file.
+    That place is marked only if the memory was edited and its history has lost the imported text.
     """
     if is_selection:
         id_marks = [removal.keys.of_id(each) for each in ids]
@@ -43,9 +43,12 @@ async def mark_memories(
 
     def to_store(row: Record) -> dict[str, Any]:
         speech = (row["who"], row["said_at"]) if row["type"] == "turn" else None
-        places = [row["source_id"]] if is_selection or row["is_edited"] else []
-        text = Passage.of(row["content"], row["metadata"], row["sequence"], places, speech)
-        return _columns(removal, row, marks_of(_key(removal, row), text))
+        places = [row["source_id"]] if row["lacks_imported_text"] else []
+        wordings = (
+            Passage.of(text, row["metadata"], row["sequence"], places, speech)
+            for text in row["texts"]
+        )
+        return _columns(removal, row, marks_of(_key(removal, row), wordings))
 
     if rows := await tx.fetch(SQL.from_files, ids=list(ids)):
         # A transaction runs in the asyncio thread of the database.

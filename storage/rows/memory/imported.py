@@ -98,6 +98,11 @@ async def hidden(tx: Tx, agent_id: AgentId, user_id: str | None, after: bytes) -
     return [msgspec.convert(dict(row), Hidden) for row in rows]
 
 
+async def earlier_texts(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, list[str]]:
+    """The other texts that the history of each memory has."""
+    return {row["id"]: row["texts"] for row in await tx.fetch(SQL.earlier_texts, ids=list(ids))}
+
+
 async def set_marks(tx: Tx, memory_id: MemoryId, marks: Sequence[bytes]) -> None:
     """Keep the keyed hashes of a memory that this transaction has forgotten."""
     await tx.execute(SQL.set_marks, id=memory_id, marks=list(marks))

@@ -2,13 +2,15 @@
 
 -- name: from_files
 -- Those of the memories that an agent of this node has imported from a file. Only their source digests
--- have more than the 48 bytes of SOURCE_FIELDS. `is_edited`: the text is not the one in the file.
+-- have more than the 48 bytes of SOURCE_FIELDS.
 SELECT m.id, a.name AS agent, m.agent_id, m.user_id, m.source_id, m.sequence, m.type, m.who,
        CASE WHEN m.dated THEN m.created_at END AS said_at, m.metadata::text AS metadata,
-       coalesce(m.original, m.content) AS content,
-       substring(m.source_digest FOR 8) IS DISTINCT FROM
-           substring(sha256(convert_to(coalesce(m.original, m.content), 'UTF8')) FOR 8) AS is_edited
-FROM memories m JOIN agents a ON a.agent_id = m.agent_id
+       wordings.texts,
+       NOT EXISTS (SELECT FROM unnest(wordings.texts) AS t (text)
+                   WHERE substring(sha256(convert_to(t.text, 'UTF8')) FOR 8) = substring(m.source_digest FOR 8)
+       ) AS lacks_imported_text
+FROM memories m JOIN agents a ON a.agent_id = m.agent_id,
+LATERAL (SELECT coalesce(m.original, m.content) || {earlier_texts} AS texts OFFSET 0) wordings
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[]) AND m.source_id IS NOT NULL
   AND (m.source_type = 'file' OR octet_length(m.source_digest) > 48);
 

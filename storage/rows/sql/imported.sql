@@ -47,6 +47,10 @@ WHERE m.agent_id = :agent_id AND m.id::bytea > :after::bytea AND m.source_id IS 
   AND m.source_digest IS NOT NULL AND m.user_id IS NOT DISTINCT FROM :user_id::text
 ORDER BY m.id LIMIT :limit;
 
+-- name: earlier_texts
+-- The texts that memories had before their present ones.
+SELECT m.id, {earlier_texts} AS texts FROM memories m WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[]);
+
 -- name: set_marks
 -- Store the marks of a forgotten memory with its last event.
 UPDATE memory_history SET marks = :marks::bytea[]

@@ -93,23 +93,50 @@ async def test_an_erased_text_is_left_out_until_it_is_restored(
         assert secret.hex() not in marks
 
 
-async def test_a_user_who_returns_may_put_other_words_under_the_same_heading(
-    clerk: Edge, tmp_path: Path
+@pytest.mark.parametrize("is_edited", [False, True])
+@pytest.mark.parametrize("kind", ["selection", "user"])
+async def test_other_words_under_the_heading_of_an_erased_text_are_stored(
+    clerk: Edge, tmp_path: Path, kind: str, is_edited: bool
 ) -> None:
     folder = tmp_path / "notes"
     await done(clerk, "import", write(folder, {"a.md": f"# News\n{SICK}"}), *WHOSE)
-    await erase(clerk, "user", tmp_path)
+    if is_edited:
+        (row,) = await having(clerk, "sick")
+        await done(clerk, "modify", row["id"].hex(), "She called in sick.", *WHOSE)
+    await erase(clerk, kind, tmp_path)
     notes = write(folder, {"a.md": "# News\nShe has moved to Porto."})
     assert (await done(clerk, "import", notes, *WHOSE))["stored"] == 1
 
 
+@pytest.mark.parametrize("is_forgotten", [False, True])
+@pytest.mark.parametrize("kind", ["selection", "user"])
+async def test_every_earlier_wording_stays_out(
+    clerk: Edge, tmp_path: Path, kind: str, is_forgotten: bool
+) -> None:
+    folder = tmp_path / "notes"
+    wordings = ["She lives in Graz with her sister.", "Moved abroad last winter, now Oslo.", SICK]
+    for text in wordings:
+        await done(clerk, "import", write(folder, {"a.md": f"# News\n{text}"}), *WHOSE)
+    if is_forgotten:
+        (row,) = await having(clerk, "sick")
+        await done(clerk, "forget", row["id"].hex(), *WHOSE)
+        await done(clerk, "remember", "Still sick.", *WHOSE)
+    await erase(clerk, kind, tmp_path)
+    for text in wordings:
+        notes = write(folder, {"a.md": f"# News\n{text}", "copy.md": f"# Old\n{text}"})
+        assert (await done(clerk, "import", notes, *WHOSE))["stored"] == 0
+
+
+@pytest.mark.parametrize("has_history", [True, False])
 async def test_the_text_in_the_file_stays_out_although_its_memory_was_edited(
-    clerk: Edge, tmp_path: Path
+    clerk: Edge, tmp_path: Path, has_history: bool
 ) -> None:
     notes = write(tmp_path / "notes", {"a.md": f"# News\n{SICK}"})
     await done(clerk, "import", notes, *WHOSE)
     (row,) = await having(clerk, "sick")
     await done(clerk, "modify", row["id"].hex(), "She is away.", *WHOSE)
+    if not has_history:
+        await clerk.world.rows("DELETE FROM memory_history")
     await erase(clerk, "user", tmp_path)
     assert (await done(clerk, "import", notes, *WHOSE))["stored"] == 0
 

@@ -84,8 +84,7 @@ class PhysicalSchedule:
             return None
         size = await self._ctx.db.read(rewrite.database_bytes)
         due = self._due(waiting, size)
-        settings = self._ctx.settings
-        deadline = min(rewrite_times.deadline(settings, x.since, x.due_by) for x in waiting)
+        deadline = min(rewrite_times.deadline(x.since, x.due_by) for x in waiting)
         first = min(deadline, due or deadline)
         overdue_since = first if first < self._ctx.node.wall() else None
         return Backlog(len(waiting), due, self._obstacle(size) or self._failure, overdue_since)

@@ -9,6 +9,7 @@ from erasure.settings import MANUAL, ErasureSettings
 
 WITHIN: Final = timedelta(days=1)
 LARGE_WITHIN: Final = timedelta(days=7)
+LATE_WITHIN: Final = timedelta(hours=1)
 LARGE_BYTES: Final = 512 << 20
 """The size of a database above which a rewrite blocks requests for long enough to be noticed."""
 
@@ -18,9 +19,9 @@ def is_large(database_bytes: int) -> bool:
     return database_bytes > LARGE_BYTES
 
 
-def deadline(settings: ErasureSettings, deleted_at: datetime, due_by: datetime) -> datetime:
-    """The erasure's due date, or a new period if it deleted later, as after a legal hold."""
-    return due_by if due_by > deleted_at else deleted_at + timedelta(milliseconds=settings.due_ms)
+def deadline(deleted_at: datetime, due_by: datetime) -> datetime:
+    """The erasure's due date, or an hour after the deletion if that date had already passed."""
+    return due_by if due_by > deleted_at else deleted_at + LATE_WITHIN
 
 
 def due(
@@ -35,4 +36,4 @@ def due(
     if (window := settings.window) is not None:
         return window.next_end(deleted_at)
     within = LARGE_WITHIN if is_large(database_bytes) else WITHIN
-    return min(deleted_at + within, deadline(settings, deleted_at, due_by))
+    return min(deleted_at + within, deadline(deleted_at, due_by))

@@ -251,6 +251,26 @@ async def test_a_manual_schedule_waits_for_the_command_and_fails_the_status_at_t
     assert (rewrites, problem["code"]) == ([], "physical_overdue")
 
 
+@pytest.mark.parametrize(
+    ("schedule", "count", "problems"), [("auto", 1, []), ("manual", 0, ["physical_overdue"])]
+)
+async def test_the_rewrite_of_a_late_erasure_is_due_within_an_hour(
+    edge: Edge, served: Edge, rewrites: list[None], schedule: str, count: int, problems: list[str]
+) -> None:
+    world = edge.world
+    world.services.erasure.settings = ErasureSettings(physical=schedule)
+    await world.store(world.services.agents.resolve(None), "Ann likes tea", user_id="ann")
+    requested = f"{world.now[0] - timedelta(days=60):%Y-%m-%d}"
+    agent = world.services.agents.resolve(None).name
+    await run(
+        served, "erase", "user", "ann", "--agent", agent, "--yes", "--request-date", requested
+    )
+    await after(world, seconds=1)
+    assert (len(rewrites), (await edge.get("/api/status")).json()["problems"]) == (count, [])
+    await after(world, minutes=61)
+    assert [each["code"] for each in (await edge.get("/api/status")).json()["problems"]] == problems
+
+
 @pytest.mark.parametrize("text", ["on", "", "2-4", "02:00-02:00", "02:00-24:00", "02:00"])
 def test_a_malformed_schedule_is_refused(text: str) -> None:
     with pytest.raises(InvalidInput, match=r"erasure\.physical: expected auto, manual, or"):

@@ -19,15 +19,13 @@ from unicodedata import normalize
 
 from node.cli.node_api import Api, Node
 from node.importing.origins import LEVEL, Origin, trail_of
+from node.importing.parsers.formats import is_blank
 
 BATCH: Final = 500
 """The most ids that the node deletes in one request."""
 _SYSTEM_NAMES: Final = frozenset(
     ("lost+found", "thumbs.db", "desktop.ini", "$recycle.bin", "system volume information")
 )
-_BLANK_BYTES: Final = b" \t\r\n\0\xef\xbb\xbf\xfe\xff"
-"""White space, byte order marks, and the zeros that a crash leaves in a file."""
-_BLOCK_BYTES: Final = 4_096
 
 
 class Sync:
@@ -165,9 +163,9 @@ class _Disk:
         if file.is_symlink() and not file.is_file():
             return False
         self.files.append(file)
-        if is_blank := _is_blank(file):
+        if is_empty := is_blank(file):
             self.empty.append(file)
-        return not is_blank
+        return not is_empty
 
     def _add_unlisted(self, error: OSError) -> None:
         self._add_closed(Path(error.filename))
@@ -179,17 +177,6 @@ class _Disk:
     def _fill_parent(self, path: Path) -> None:
         if not path.name.startswith((".", "~$")) and path.name.casefold() not in _SYSTEM_NAMES:
             self._filled.add(path.parent)
-
-
-def _is_blank(file: Path) -> bool:
-    if not file.is_file():
-        return False
-    try:
-        with file.open("rb") as stream:
-            blocks = iter(lambda: stream.read(_BLOCK_BYTES), b"")
-            return not any(block.strip(_BLANK_BYTES) for block in blocks)
-    except OSError:  # the import has not read it either, so it keeps its memories
-        return False
 
 
 def delete(node: Node, owner: Mapping[str, Any], ids: Sequence[str]) -> None:

@@ -6,10 +6,12 @@ without loading parsers, and works without the `documents` extra.
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from importlib import import_module
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -29,6 +31,10 @@ _SIGNATURES: Final = {
     b"%!PS": "is a PostScript file, for which there is no reader; convert it to .pdf",
 }
 """The first bytes of files that are not text, whatever their name says."""
+_BLANK_BYTES: Final = b" \t\r\n\0"
+"""White space, and the zeros that a crash leaves in a file."""
+_BYTE_ORDER_MARK: Final = re.compile(rb"\A(?:\xef\xbb\xbf|\xff\xfe|\xfe\xff)")
+_BLOCK_BYTES: Final = 4_096
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +51,8 @@ class FileFormat:
 
     def read(self, file: SourceFile) -> Iterator[ReadResult]:
         """The parser's results; an error that stops the parser becomes a Fault."""
+        if is_blank(file.path):
+            return iter(())
         file.times.survey = lambda: self._date_orders(file)
         return self._read(file)
 
@@ -80,6 +88,19 @@ class FileFormat:
             yield Fault("", file.damage)
         except TextError as error:
             yield Fault("", str(error))
+
+
+def is_blank(file: Path) -> bool:
+    """Whether a file has no content, in whichever format."""
+    if not file.is_file():
+        return False
+    try:
+        with file.open("rb") as stream:
+            first = _BYTE_ORDER_MARK.sub(b"", stream.read(_BLOCK_BYTES))
+            blocks = chain([first], iter(lambda: stream.read(_BLOCK_BYTES), b""))
+            return not any(block.strip(_BLANK_BYTES) for block in blocks)
+    except OSError:  # its parser reports that, and `--sync` keeps its memories
+        return False
 
 
 def _not_text(path: Path) -> str | None:

@@ -77,6 +77,19 @@ async def test_a_truncated_file_keeps_its_memories_while_others_are_deleted(
     assert await last_words(served) == ["kept"]
 
 
+@pytest.mark.parametrize("blank", [b"", b"\xef\xbb\xbf \r\n", b"\0" * 9])
+@pytest.mark.parametrize("name", ["b.json", "b.jsonl", "b.csv", "b.ipynb", "b.html", "b.txt"])
+async def test_a_blank_file_of_any_format_loses_its_memories_on_request(
+    served: Edge, tmp_path: Path, name: str, blank: bytes
+) -> None:
+    notes = write(tmp_path / "notes", {"a.md": "kept", name: "emptied"})
+    await done(served, "import", notes, "--format", "text")
+    (tmp_path / "notes" / name).write_bytes(blank)
+    assert f"{name}: 1" in (await run(served, "import", notes, "--sync", "--yes")).stderr
+    await done(served, "import", notes, "--sync", "--yes", "--delete-missing")
+    assert await last_words(served) == ["kept"]
+
+
 async def test_a_sync_leaves_the_memories_of_other_users(served: Edge, tmp_path: Path) -> None:
     notes = write(tmp_path, {"a.csv": "text,user_id\ngeneral,\nann,ann"})
     await done(served, "import", notes, "--general")

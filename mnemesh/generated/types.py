@@ -1564,6 +1564,7 @@ class ImportLine(TypedDict, total=False):
     adopt: bool
     previous_source_ids: Sequence[str]
     file_tags: Sequence[str]
+    local_time: ImportedLocalTime
     restore: bool
     transcript: TranscriptPlace
 
@@ -1590,6 +1591,18 @@ class ImportedLine(Record, frozen=True, kw_only=True):
     merged: list[str] | None = None
     past_ttl: str | None = None
     scrubbed: bool | None = None
+
+
+class ImportedLocalTime(TypedDict, total=False):
+    """The date or time of a message as its file has it, without a zone.
+
+    With it, the node recognises a message that was imported in another zone. `key` is the part of
+    `source_id` that depends on the time, and `earlier_keys` are what it may have been then.
+    """
+
+    written: Required[str]
+    key: str
+    earlier_keys: Sequence[str]
 
 
 class ImportedSession(TypedDict, total=False):

@@ -692,7 +692,7 @@ def _draft(call: Call, line: ImportLine) -> Draft:
             draft,
             previous_source_ids=tuple(line.previous_source_ids or ()),
             file_tags=tuple(line.file_tags or ()),
-            local_time=line.local_time and _local_time(line.local_time),
+            local_time=_local_time(line.local_time) if line.local_time else None,
             restores=line.restore,
             attached=imported_lines.attached(None, line.hints or (), scrub=False),
         )

@@ -123,16 +123,25 @@ async def _link_copies(
     """Let rows that name an exported memory find what stands for it here."""
     stand_ins: dict[MemoryId, list[MemoryId]] = defaultdict(list)
     of_users: dict[MemoryId, MemoryId] = {}
+    successors: list[MemoryId] = []
     for draft, result in stored:
         original, memory = draft.exported, result.memory
         if original is None:
             continue
         if not original.is_same(memory):
             stand_ins[memory.id].append(original.copy_id(*_owner(draft)))
+        if original.superseded_by is not None and memory.superseded_by is not None:
+            successors.append(memory.superseded_by)
         if memory.user_id is not None and memory.source_type == "turn" and context.graph_owners:
             of_users[original.id] = memory.id
-    if stand_ins:
-        await context.db.transact(former_ids.store, stand_ins)
+
+    async def link(tx: Tx) -> None:
+        await former_ids.store(tx, stand_ins)
+        copies = [one for each in stand_ins.values() for one in each]
+        await former_ids.follow_successors(tx, [*copies, *successors])
+
+    if stand_ins or successors:
+        await context.publisher.commit(link)
     if of_users:
         await context.db.transact(related_rows.follow_borrowed, of_users)
 

@@ -31,8 +31,9 @@ from storage.model import (
     may_own,
 )
 from storage.postgres.pool import Tx
-from storage.rows.deletion import earlier_rows
+from storage.rows.deletion import earlier_rows, removal_marks
 from storage.rows.deletion.earlier_rows import EarlierRow
+from storage.rows.deletion.removal_marks import OwnedId
 from storage.rows.memory import corrections, former_ids, history, memories
 from storage.rows.memory.corrections import Mark
 from storage.rows.memory.new_memories import SourceState
@@ -80,6 +81,15 @@ class ExportedMemory(msgspec.Struct, frozen=True):
             scopes=users,
             memories=[(self.id, owners), *([(self.copy_id(*target), ())] if target else ())],
         )
+
+    def owned_ids(self, target: Owner | None) -> set[OwnedId]:
+        """Its id, and that of its copy for `target`, as the marks of removals know them."""
+        agents = [scope.id for scope, _ in self.epochs if scope.kind is ScopeKind.AGENT]
+        ids = {OwnedId(agent_id, self.user_id, self.id) for agent_id in agents}
+        if target is not None:
+            agent_id, _, user_id = target
+            ids.add(OwnedId(agent_id, user_id, self.copy_id(*target)))
+        return ids
 
     def copy_id(
         self, agent_id: AgentId, project_id: ProjectId | None, user_id: UserId | None = None
@@ -145,13 +155,17 @@ async def find_copies(
 ) -> dict[int, Memory | MnemeshError]:
     """The stored memory of each copy that exists, or the error for one that must not be imported.
 
-    Keyed by position; new copies have no entry. The errors are ScopeErased and Tombstoned, for a
-    memory that was erased or deleted on this node.
+    Keyed by position; new copies have no entry. An equal memory that an earlier import has found
+    counts as the copy. The errors are ScopeErased and Tombstoned, for a memory that was erased or
+    deleted on this node.
     """
     ids = {
         position: [copy.id] if scope is None else [copy.id, copy.copy_id(*scope)]
         for position, (copy, scope) in copies.items()
     }
+    stand_ins = await former_ids.holders(tx, [one for _, *own in ids.values() for one in own])
+    for pair in ids.values():
+        pair += [stand_ins[each] for each in pair[1:] if each in stand_ins]
     every = [memory_id for pair in ids.values() for memory_id in pair]
     rows = {row.id: row for row in await memories.by_ids(tx, every)}
     # A peer's memory that was unshared and then shared again is live, despite its history.
@@ -166,11 +180,13 @@ async def find_copies(
             deleted.pop(copy.id, None)
     origins = [copy.origin(whose) for copy, whose in copies.values()]
     refused = await earlier_rows.refusals(tx, node.scopes.handle_key, origins)
+    owned = {position: copy.owned_ids(whose) for position, (copy, whose) in copies.items()}
+    marked = await removal_marks.removed_ids(tx, node.mark_keys, set().union(*owned.values()))
     found: dict[int, Memory | MnemeshError] = {}
     for at, (position, (copy, whose)) in enumerate(copies.items()):
         if at in refused:
             found[position] = refused[at]
-        elif any(
+        elif owned[position] & marked or any(
             one in deleted and (one != copy.id or _has_owner(copy, *deleted[one]))
             for one in ids[position]
         ):

@@ -3,20 +3,22 @@
 A chat sends its whole history again, and a proxy may deliver a write late. A forget leaves marks of
 the text, which recognise exactly that text. An erasure and a deleted session mark only the
 session's key, idempotency keys and the owner. For imported texts, see `erased_imports.py`.
+Its table also has the marks of removed ids that no tombstone names for good. Those move with their
+agent, and keep the lines of earlier exports out.
 
 The key of the hashes is not in the database; see `mark_keys.py`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime, timedelta
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from storage.model import Hlc, MemoryId, ProjectId
+from storage.model import AgentId, Hlc, MemoryId, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
 from storage.rows.deletion.mark_keys import MarkKeys
@@ -67,6 +69,10 @@ class OwnerMarks(msgspec.Struct, frozen=True):
         """Stands for the erased texts that this owner had imported; see `erased_imports.py`."""
         return self._hash("imports")
 
+    def memory(self, memory_id: MemoryId) -> bytes:
+        """Stands for an id that a memory of this owner has had."""
+        return self.masked(self._hash("id", memory_id), size=16)
+
     def session(self, key: str) -> bytes:
         """Stands for any turn of a session."""
         return self._hash("session", key)
@@ -112,6 +118,14 @@ class Removal(NamedTuple):
         return OwnerMarks.of(self.keys, row["agent"], row["user_id"])
 
 
+class OwnedId(NamedTuple):
+    """The id of a memory, with its agent and user."""
+
+    agent_id: AgentId
+    user_id: str | None
+    memory_id: MemoryId
+
+
 class SessionRemovals(NamedTuple):
     """What has been removed from a session."""
 
@@ -134,7 +148,9 @@ async def mark_forgotten(tx: Tx, removal: Removal, ids: Sequence[MemoryId]) -> N
     texts: list[dict[str, Any]] = []
     kept: dict[bytes, Kept] = {}
     logged: dict[bytes, Kept] = {}
-    for row in await tx.fetch(SQL.memories, ids=list(ids)):
+    rows = await tx.fetch(SQL.memories, ids=list(ids))
+    await _add_ids(tx, removal, [(row, each) for row in rows for each in row["former_ids"] or ()])
+    for row in rows:
         is_long_deleted = row["deleted_at"] and row["deleted_at"] < removal.now - WRITE_PERIOD
         if is_long_deleted and not row["is_turn"]:
             continue
@@ -163,6 +179,37 @@ async def mark_erased(
     for row in await tx.fetch(SQL.keys_of_memories, ids=list(ids)):
         expiries |= _marks_without_text(removal, row, with_owner=with_owner)
     await add(tx, removal, expiries)
+
+
+async def mark_ids(
+    tx: Tx, removal: Removal, ids: Sequence[MemoryId], *, with_present: bool
+) -> None:
+    """Mark the former ids of memories that an erasure is about to delete. Idempotent."""
+    rows = await tx.fetch(SQL.ids_of_memories, ids=list(ids), with_present=with_present)
+    await _add_ids(tx, removal, [(row, each) for row in rows for each in row["ids"]])
+
+
+async def _add_ids(tx: Tx, removal: Removal, ids: Sequence[tuple[Record, MemoryId]]) -> None:
+    if ids:
+        owners = [(removal.marks_of(row), memory_id) for row, memory_id in ids]
+        await tx.execute(
+            SQL.add_ids,
+            marks=[owner.memory(memory_id) for owner, memory_id in owners],
+            agent_marks=[owner.agent() for owner, _ in owners],
+            erasure_id=removal.erasure_id,
+        )
+
+
+async def removed_ids(tx: Tx, keys: MarkKeys, ids: Collection[OwnedId]) -> set[OwnedId]:
+    """Those of the ids that a removal has marked, here or on an earlier home of their agent."""
+    names = dict(await tx.fetch(SQL.agent_names, ids=[*{each.agent_id for each in ids}]))
+    owners = {
+        (agent_id, user_id): OwnerMarks.of(keys, names[agent_id], user_id)
+        for agent_id, user_id in {each[:2] for each in ids}
+        if agent_id in names
+    }
+    by_mark = {owners[x[:2]].memory(x.memory_id): x for x in ids if x[:2] in owners}
+    return {by_mark[mark] for (mark,) in await tx.fetch(SQL.marked_ids, marks=[*by_mark])}
 
 
 async def mark_sessions(

@@ -1,4 +1,7 @@
-"""The ids that a user's memories had before they moved to another agent or node."""
+"""The ids that a user's memories had before they moved to another agent or node.
+
+A memory that an import found equal to one of its lines also has the id that this copy would have had.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +28,16 @@ async def store(tx: Tx, former: Mapping[MemoryId, Sequence[MemoryId]]) -> set[Me
         return set()
     ids, former_ids = map(list, zip(*pairs, strict=True))
     return {row["id"] for row in await tx.fetch(SQL.store, ids=ids, former_ids=former_ids)}
+
+
+async def holders(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, MemoryId]:
+    """For each former id among `ids`, a memory that has it."""
+    return dict(await tx.fetch(SQL.holders, ids=list(ids)))
+
+
+async def follow_successors(tx: Tx, ids: Sequence[MemoryId]) -> None:
+    """Let what is superseded by one of these former ids name the memory that has it."""
+    tx.changes.marked.update(row["id"] for row in await tx.fetch(SQL.follow_successors, ids=ids))
 
 
 async def present_ids(

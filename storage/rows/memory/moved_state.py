@@ -72,13 +72,17 @@ class ForgottenImport(OwnedRow, frozen=True, tag="forgotten_import"):
 
 
 class ErasedImport(MovedRow, frozen=True, tag="erased_import"):
-    """A row of `erased_imports`, which names no owner."""
+    """A row of `erased_imports`, which names no owner. That of a mere id has no text's marks."""
 
     id_mark: Id
     agent_mark: Mark
-    owner_mark: Mark
-    wrapped_key: Annotated[bytes, Meta(min_length=40, max_length=40)]
-    marks: Annotated[Sequence[bytes], Meta(min_length=1)]
+    owner_mark: Mark | None
+    wrapped_key: Annotated[bytes, Meta(min_length=40, max_length=40)] | None
+    marks: Annotated[Sequence[bytes], Meta(min_length=1)] | None
+
+    def __post_init__(self) -> None:
+        if len({each is None for each in (self.owner_mark, self.wrapped_key, self.marks)}) > 1:
+            raise ValueError("owner_mark, wrapped_key and marks belong together")
 
 
 class RemovalMark(MovedRow, frozen=True, tag="removal_mark"):

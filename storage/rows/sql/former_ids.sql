@@ -27,3 +27,19 @@ WHERE former_id = ANY (:ids::bytea[]) AND m.user_id = :user_id AND m.agent_id = 
                   WHERE o.id = former_id AND o.agent_id = coalesce(:agent_id::bytea, o.agent_id)
                     AND o.user_id = :user_id OFFSET 0)
 ORDER BY m.deleted_at;
+
+-- name: holders
+-- The memories that have these as former ids, deleted ones included.
+SELECT former_id, m.id
+FROM (SELECT id, former_ids FROM memories WHERE former_ids && :ids::bytea[] AND former_ids IS NOT NULL OFFSET 0) m,
+     unnest(m.former_ids) AS former_id
+WHERE former_id = ANY (:ids::bytea[]);
+
+-- name: follow_successors
+-- Where a memory is superseded by one of these ids, name the memory of the same owner that stands for it.
+UPDATE memories o SET superseded_by = s.id
+FROM (SELECT id, agent_id, user_id, unnest(former_ids) AS former_id FROM memories
+      WHERE former_ids && :ids::bytea[] AND former_ids IS NOT NULL OFFSET 0) s
+WHERE o.superseded_by = ANY (:ids::bytea[]) AND o.superseded_by IS NOT NULL AND o.superseded_by = s.former_id
+  AND o.id <> s.id AND o.agent_id = s.agent_id AND o.user_id IS NOT DISTINCT FROM s.user_id
+RETURNING o.id;

@@ -63,7 +63,7 @@ SELECT :memory_id::bytea, :agent_id, :project_id, :user_id, 'deleted', 'move', :
 WHERE NOT EXISTS (SELECT FROM memory_history WHERE memory_id = :memory_id::bytea AND marks IS NOT NULL);
 
 -- name: erased_imports
--- A page of the marks that keep an agent's erased texts out of imports.
+-- A page of the marks that keep an agent's erased texts and removed ids out of imports.
 SELECT DISTINCT ON (id_mark) id_mark AS place, id_mark, agent_mark, owner_mark, wrapped_key, marks FROM erased_imports
 WHERE agent_mark = :agent_mark AND id_mark > coalesce(:after::bytea, '') ORDER BY id_mark LIMIT :limit;
 

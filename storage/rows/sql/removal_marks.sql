@@ -4,7 +4,7 @@
 -- What the marks of these memories are made from. Only memories of this node's agents can be written again.
 -- `digest` is that of the text as it was sent, and `digests` are those of all its versions.
 SELECT a.name AS agent, m.agent_id, m.project_id, m.user_id, m.scope_label, m.source_id, m.idempotency_key,
-       m.deleted_at, m.sequence, coalesce(m.source_type = 'turn', false) AS is_turn,
+       m.former_ids, m.deleted_at, m.sequence, coalesce(m.source_type = 'turn', false) AS is_turn,
        CASE WHEN m.source_id NOT LIKE 'abandoned:%' THEN m.position END AS position,
        CASE WHEN m.dated THEN m.created_at END AS said_at,
        EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.cause = 'erase') AS is_erased,
@@ -20,6 +20,26 @@ SELECT DISTINCT a.name AS agent, m.user_id, m.idempotency_key, coalesce(m.source
        m.sequence
 FROM memories m JOIN agents a ON a.agent_id = m.agent_id
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[]) AND m.kind = 'cell';
+
+-- name: ids_of_memories
+-- The owners and former ids of those memories that belong to this node's agents, perhaps with the present ids.
+SELECT a.name AS agent, m.user_id, CASE WHEN :with_present THEN m.former_ids || m.id::bytea ELSE m.former_ids END AS ids
+FROM memories m JOIN agents a ON a.agent_id = m.agent_id
+WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[]) AND (:with_present OR m.former_ids IS NOT NULL);
+
+-- name: add_ids
+-- Store the marks of ids.
+INSERT INTO erased_imports (id_mark, erasure_id, agent_mark)
+SELECT mark, :erasure_id, agent_mark FROM unnest(:marks::bytea[], :agent_marks::bytea[]) AS given (mark, agent_mark)
+ON CONFLICT DO NOTHING;
+
+-- name: marked_ids
+-- Those of the marks of ids that are stored.
+SELECT id_mark FROM erased_imports WHERE id_mark = ANY (:marks::bytea[]);
+
+-- name: agent_names
+-- The names of those agents that this node hosts.
+SELECT agent_id, name FROM agents WHERE agent_id = ANY (:ids::bytea[]);
 
 -- name: sessions
 -- The owners and keys of these sessions.

@@ -143,6 +143,42 @@ async def test_facts_follow_an_equal_text_that_was_there_before(edge: Edge) -> N
     assert (await taker.texts(), await taker.names()) == (set(), [])
 
 
+@pytest.mark.parametrize("user", [None, "ann"])
+@pytest.mark.parametrize("removal", ["forget", "delete"])
+async def test_a_line_stays_out_once_the_equal_memory_that_it_found_is_removed(
+    edge: Edge, removal: str, user: str | None
+) -> None:
+    giver, taker = await agents(edge, user)
+    await tell(giver)
+    own = await taker.note(NOTE)
+    lines = await giver.export()
+    await taker.take(lines)
+    await taker(removal, id=own)
+    assert (await taker.take(lines))["refused"] == 2
+    assert await taker.texts() == set()
+    assert not errors(await giver.take(lines))
+
+
+@pytest.mark.parametrize("user", [None, "ann"])
+@pytest.mark.parametrize("order", [1, -1])
+async def test_an_equal_memory_takes_the_place_of_a_correction(
+    edge: Edge, user: str | None, order: int
+) -> None:
+    giver, taker = await agents(edge, user)
+    await giver.note("I live in Oslo", replaces=[await giver.note("I live in Lisbon")])
+    own = await taker.note("I live in Oslo")
+    for line in (await giver.export())[::order]:
+        assert not errors(await taker.take([line]))
+    assert {each["superseded_by"] for each in await taker.memories()} == {None, own}
+    await taker("delete", id=own)
+    assert await taker.texts() == {"I live in Lisbon"}
+    await taker("recover", id=own)
+    assert await taker.texts() == {"I live in Oslo"}
+    await taker("forget", id=own)
+    left = [each["content"] for each in await taker.memories()]
+    assert left == ([] if user else ["I live in Lisbon"])
+
+
 async def test_facts_are_private_if_their_text_has_become_so(edge: Edge) -> None:
     giver, taker = await agents(edge, None)
     await tell(giver)

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from storage.rows.deletion.packed_envelopes import unpack
+from tests.support.agent_calls import Caller
 from tests.support.commands import done, run
 from tests.support.erasure_nodes import predicate
 from tests.support.folders import write
@@ -153,3 +154,16 @@ async def test_an_earlier_export_is_refused_after_the_tombstones_have_expired(
     await clerk.world.rows("DELETE FROM tombstones")
     said = await run(clerk, "import", str(export), "--as", "clerk", "--json")
     assert (json.loads(said.stdout)["refused"], await having(clerk, "sick")) == (1, [])
+
+
+async def test_a_line_stays_out_once_the_equal_memory_that_it_found_is_erased(
+    clerk: Edge
+) -> None:
+    guest, marta = (Caller(clerk.services, "clerk", user) for user in ("guest", "marta"))
+    for each in (guest, marta):
+        await each.note(SICK)
+    lines = await guest.export()
+    assert (await marta.take(lines, to_user="marta", from_user="guest"))["deduped"] == 1
+    await done(clerk, "forget", await marta.id_of(SICK), "--evidence", "--yes", *WHOSE)
+    assert (await marta.take(lines, to_user="marta", from_user="guest"))["refused"] == 1
+    assert (await marta.texts(), await guest.texts()) == (set(), {SICK})

@@ -6,9 +6,9 @@ A claim or a summary is stored only after its sources, and is never more visible
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 from uuid import UUID
 
 from msgspec import structs
@@ -20,12 +20,20 @@ from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember_batch
 from node.memory.writing.writer import Outcome, RememberResult
 from storage.errors import MnemeshError, Tombstoned, Unavailable
-from storage.model import MemoryId, Visibility
+from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import related_rows
 from storage.rows.knowledge.related import Hints, Related
 from storage.rows.knowledge.related_rows import Found, Owner
-from storage.rows.memory import former_ids
+from storage.rows.memory import former_ids, memories
+from storage.rows.memory.corrections import Mark
+from storage.rows.deletion import tombstones
+from node.memory.imports.exported_memory import ExportedMemory, find_copies
+from node.memory.superseding import marks
+
+VERSIONED: Final = ("ontology", "consolidation")
+"""The source types of claims and summaries."""
+EDITABLE: Final = ("content", "type", "importance", "pinned", "visibility")
 
 
 class Attached(NamedTuple):
@@ -68,6 +76,7 @@ async def store_memories(context: WriteContext, drafts: Sequence[Draft]) -> list
     outcomes: list[Outcome] = []
     for group in _independent(drafts):
         ready = await _below_sources(context, group)
+        await _end_replaced(context, ready)
         done = await remember_batch(context, [*ready.values()]) if ready else []
         found = dict(zip(ready, done, strict=True))
         stored = {at: (ready[at], x) for at, x in found.items() if isinstance(x, RememberResult)}
@@ -117,6 +126,41 @@ async def _below_sources(context: WriteContext, drafts: Sequence[Draft]) -> dict
     return ready
 
 
+async def _end_replaced(context: WriteContext, drafts: Mapping[int, Draft]) -> None:
+    """End the copies of claims and summaries that were replaced after an earlier export.
+
+    Unlike other successors, theirs need not name them. A successor that this node knows already has
+    had its effect, which may have been undone since.
+    """
+    lines = {
+        at: (line, _owner(draft))
+        for at, draft in drafts.items()
+        if (line := draft.exported) and line.superseded_by and draft.source_type in VERSIONED
+    }
+    successors = {
+        at: (ExportedMemory(line.superseded_by, line.epochs), owner)
+        for at, (line, owner) in lines.items()
+        if line.superseded_by
+    }
+
+    async def end(tx: Tx) -> None:
+        await tombstones.lock_shared(tx)
+        copies = await find_copies(tx, context.node, lines)
+        known = await find_copies(tx, context.node, successors)
+        for at, (line, owner) in lines.items():
+            copy = copies.get(at)
+            if at in known or not isinstance(copy, Memory) or copy.superseded_by is not None:
+                continue
+            await context.node.scopes.epochs_for_write(tx, owner.agent_id, owner.project_id)
+            await context.derivations.lock(tx, owner.agent_id, owner.user_id)
+            rows = [x for x in await memories.lock_live(tx, [copy.id]) if x.superseded_by is None]
+            mark = Mark(line.successor_id(*owner), line.superseded_at)
+            await marks.end(tx, context, rows, mark, drafts[at].actor)
+
+    if lines:
+        await context.publisher.commit(end)
+
+
 async def _link_copies(
     context: WriteContext, stored: Sequence[tuple[Draft, RememberResult]]
 ) -> None:
@@ -154,6 +198,8 @@ async def _attach(
     for at, (draft, result) in stored.items():
         if isinstance(draft.attached, Attached):
             rows = draft.attached.related
+            if result.deduped and _differs(result.memory, draft):
+                rows = structs.replace(rows, history=[])  # it has edits that the copy lacks
             if draft.attached.hints and not result.deduped:
                 hints = Hints(memory_id=UUID(bytes=result.memory.id), hints=[*draft.attached.hints])
                 rows = structs.replace(rows, hints=[hints])
@@ -173,6 +219,12 @@ async def _attach(
             lost = [at for at in of_owner if stored[at][1].memory.id in gone]
             errors |= dict.fromkeys(lost, Tombstoned("its source was deleted"))
     return errors
+
+
+def _differs(memory: Memory, draft: Draft) -> bool:
+    return {*memory.tags} != {*draft.tags} or any(
+        getattr(memory, name) != getattr(draft, name) for name in EDITABLE
+    )
 
 
 async def _store_attached(

@@ -179,6 +179,36 @@ async def test_an_equal_memory_takes_the_place_of_a_correction(
     assert left == ([] if user else ["I live in Lisbon"])
 
 
+@pytest.mark.parametrize("user", [None, "ann"])
+@pytest.mark.parametrize("has_source", [False, True])
+async def test_a_later_export_ends_the_value_that_was_replaced_since(
+    edge: Edge, user: str | None, has_source: bool
+) -> None:
+    giver, taker = await agents(edge, user)
+    slot = {"entity": "The user", "aspect": "health", "claim_key": "medication"}
+    if has_source:
+        await tell(giver)
+    else:
+        await giver.change("set_claim_value", **slot, value="takes lithium")
+    await taker.take(await giver.export())
+    await giver.change("set_claim_value", **slot, value="takes nothing")
+    for _ in range(2):
+        assert not errors(await taker.take(await giver.export()))
+        assert await taker.texts() == await giver.texts()
+    successors = {each["superseded_by"] for each in await taker.memories()}
+    assert successors == {None, await taker.id_of("takes nothing")}
+
+
+async def test_a_copy_gets_no_event_of_an_edit_that_it_lacks(edge: Edge) -> None:
+    giver, taker = await agents(edge)
+    note = await giver.note("The pin is 1111")
+    await taker.take(await giver.export())
+    before = await taker.answers()
+    await giver("modify", id=note, content="The pin is 2222")
+    assert not errors(await taker.take(await giver.export()))
+    assert await taker.answers() == before
+
+
 async def test_facts_are_private_if_their_text_has_become_so(edge: Edge) -> None:
     giver, taker = await agents(edge, None)
     await tell(giver)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence, Set
-from datetime import datetime
 from itertools import batched
 from typing import Final, NamedTuple, TypeAlias
 from uuid import UUID
@@ -110,24 +109,38 @@ async def graph_parts(
 ) -> AsyncIterator[Part]:
     """The rows of graphs, in the order in which they must be imported."""
     for graph in graphs:
-        keys, begun_at = await db.read(_plan, graph)
-        if begun_at is None:
-            continue
-        made = clock.from_millis(max(0, to_ms(begun_at)))
-        written: set[UUID] = set()
+        reader, keys = await db.read(plan_graph, graph, leaving)
+        async for part in reader.parts(db, keys):
+            yield part
+
+
+class GraphReader(NamedTuple):
+    """Reads one graph. It keeps only ids."""
+
+    graph: Graph
+    made: Hlc
+    leaving: Leaving
+    written: set[UUID]
+
+    async def parts(self, db: Database, keys: Sequence[Key]) -> AsyncIterator[Part]:
+        """The rows with these keys, which must be read in the order of `plan_graph`."""
         waiting = [*batched(keys, PART_KEYS, strict=False)][::-1]
         while waiting:
             page = waiting.pop()
-            rows = await db.read(_read, graph, page, leaving, written)
+            rows = await db.read(_read, self.graph, page, self.leaving, self.written)
             if len(page) > 1 and len(msgspec.json.encode(rows)) > PART_BYTES:
                 waiting += [page[len(page) // 2 :], page[: len(page) // 2]]
             elif rows.kinds():
-                written.update(row.id for row in (*rows.entities, *rows.aspects, *rows.links))
-                yield Part(graph.owner, graph.epochs, made, rows)
+                self.written.update(row.id for row in (*rows.entities, *rows.aspects, *rows.links))
+                yield Part(self.graph.owner, self.graph.epochs, self.made, rows)
 
 
-async def _plan(tx: Tx, graph: Graph) -> tuple[list[Key], datetime | None]:
-    return await related_rows.keys(tx, graph.id), await related_rows.begun_at(tx, graph.id)
+async def plan_graph(tx: Tx, graph: Graph, leaving: Leaving) -> tuple[GraphReader, list[Key]]:
+    """A reader for a graph, and the keys of all its rows."""
+    keys = await related_rows.keys(tx, graph.id)
+    begun_at = await related_rows.begun_at(tx, graph.id)
+    made = clock.from_millis(max(0, to_ms(begun_at))) if begun_at else 0
+    return GraphReader(graph, made, leaving, set()), keys if begun_at else []
 
 
 async def _read(

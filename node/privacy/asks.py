@@ -54,7 +54,7 @@ class ExportMemories(_Tagged, frozen=True):
 
 
 class ExportRecords(_Tagged, frozen=True):
-    """A user's rows that are no live memories, from the record with this number on."""
+    """A user's rows that `ExportMemories` leaves out, from the one with this number on."""
 
     whose: TextFilter
     start: Count

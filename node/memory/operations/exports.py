@@ -131,16 +131,17 @@ async def export_lines(
         derived = await db.read(related_rows.derived, [row.id for row in rows])
         later += [(row.first_hlc, row.id) for row in rows if row.id in derived]
         if others := [row for row in rows if row.id not in derived]:
-            yield await _with_related(services, others, leaving)
+            yield await encode_with_related(services, others, leaving)
     for page in batched(sorted(later), reads.EXPORT_PAGE, strict=False):
         if found := await db.read(leaving, [memory_id for _, memory_id in page]):
             ordered = sorted(found, key=lambda row: (row.first_hlc, row.id))
-            yield await _with_related(services, ordered, leaving)
+            yield await encode_with_related(services, ordered, leaving)
     async for part in exporting.graph_parts(db, graphs, leaving):
-        yield encode(_related_line(services, part)) + b"\n"
+        yield encode(related_line(services, part)) + b"\n"
 
 
-async def _with_related(services: Services, rows: Sequence[Memory], leaving: Leaving) -> bytes:
+async def encode_with_related(services: Services, rows: Sequence[Memory], leaving: Leaving) -> bytes:
+    """The lines for these memories, with their history and sources."""
     related = await services.db.read(exporting.of_memories, rows, leaving)
     return await encode_export(services, rows, related)
 
@@ -168,11 +169,11 @@ async def encode_export(
         if row.id in related:
             first, *others = exporting.split_history(related[row.id])
             line.related = msgspec.to_builtins(first)
-            lines += [_related_line(services, Part.of(row, each)) for each in others]
+            lines += [related_line(services, Part.of(row, each)) for each in others]
     return b"".join(encode(line) + b"\n" for line in lines)
 
 
-def _related_line(services: Services, part: Part) -> ExportLine:
+def related_line(services: Services, part: Part) -> ExportLine:
     """It has the fields of a memory, so that a program can pass on all lines alike."""
     agent_id, project_id, user_id = part.owner
     counts = ", ".join(f"{kind}: {len(rows)}" for kind, rows in part.related.kinds().items())

@@ -96,7 +96,7 @@ class Collection:
             yield [(entry, *found[of, entry.id]) for entry, of in batch if (of, entry.id) in found]
 
     async def memory_lines(self) -> AsyncGenerator[bytes]:
-        """The lines that an import reads."""
+        """The lines for the memories that have neither a source nor a history."""
         for batch in self._batches():
             for source, whose in _by_source(batch).items():
                 if answer := await self._ask(source, asks.ExportMemories(whose), asks.Lines):

@@ -2,25 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final, TypeAlias
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from itertools import batched
+from typing import Any, Final, TypeAlias
 
 from cachetools import FIFOCache
 
 from erasure import user_records, users
 from erasure.offline.glossary import TIERS
 from node.api.results import JsonObject, Result, encode
-from node.knowledge.exporting import by_memory
-from node.memory.operations.exports import encode_export
+from node.knowledge.exporting import PART_KEYS, GraphReader, Leaving, by_memory, plan_graph
+from node.memory.reads import EXPORT_PAGE
+from storage.rows.knowledge.related_rows import Key
+from node.memory.operations.exports import encode_export, encode_with_related, related_line
 from node.privacy import asks
 from node.services import Services
 from storage.errors import Conflict, InvalidInput
-from storage.model import Memory, MemoryId, Scope, ScopeKind
+from storage.model import Hlc, Memory, MemoryId, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.knowledge import related_rows
 from storage.rows.memory import memories
-from storage.rows.privacy import restrictions
+from storage.rows.privacy import personal_texts, restrictions
 from storage.rows.privacy.personal_texts import TextFilter, Within
 from storage.table_registry import TableTier
 from storage.user_scope import UserScope
@@ -29,8 +33,8 @@ MAX_PAGE_BYTES: Final = 4 * asks.ANSWER_BYTES
 MAX_PLANS: Final = 4
 """Exports that can be under way at once. The plan of an abandoned one waits to be displaced."""
 
-Plan: TypeAlias = list[tuple[TableTier, list[str]]]
-"""The ids of a user's records, in pages."""
+Plan: TypeAlias = list[tuple[Callable[[Any], Awaitable[bytes]], Sequence[Any]]]
+"""Pages of the ids of a user's rows, each with the function that makes lines of them."""
 
 
 class UserRecord(Result):
@@ -46,15 +50,23 @@ class UserRecord(Result):
 
 
 async def memory_lines(services: Services, ids: Sequence[MemoryId]) -> bytes:
-    """The lines for those of the memories that are live or restricted.
-
-    They name their sources, so that a claim which is imported from them is forgotten with its text.
-    """
+    """The lines for those of the memories that are live or restricted, apart from the `_later`."""
     rows = await services.db.read(exportable, list(ids))
-    if not rows:
+    later = await services.db.read(_later, rows, services.local.node_id)
+    ids = [row.id for row in rows if row.id not in later]
+    if not ids:
         return b""
-    found = await services.db.read(related_rows.of_memories, [row.id for row in rows], ["sources"])
-    return await encode_export(services, rows, by_memory(found))
+    found = await services.db.read(related_rows.of_memories, ids, ["readings"])
+    return await encode_export(services, [x for x in rows if x.id not in later], by_memory(found))
+
+
+async def _later(tx: Tx, rows: Sequence[Memory], own: NodeId) -> set[MemoryId]:
+    """The memories that come with the records.
+
+    One that has a source must follow it, and one that has a history can be of any size.
+    """
+    ids = [row.id for row in rows if row.origin_node == own]
+    return {*await related_rows.derived(tx, ids), *await related_rows.changed(tx, ids)}
 
 
 async def records_of(tx: Tx, tier: TableTier, rids: list[str], user_id: str) -> list[UserRecord]:
@@ -68,7 +80,7 @@ async def records_of(tx: Tx, tier: TableTier, rids: list[str], user_id: str) -> 
 class RecordPlans:
     """Keeps the plan of an export between its asks, since finding the rows takes most of the time.
 
-    A plan has only the ids of rows.
+    A plan has only the ids of rows. It begins with what `memory_lines` leaves out, and the graph.
     """
 
     def __init__(self, services: Services) -> None:
@@ -84,41 +96,80 @@ class RecordPlans:
         plan = self._plans.pop(key, None) if start else await self._plan(whose, within)
         if plan is None:
             raise Conflict("its part of the export was interrupted; export again")
-        lines = await self._read(plan, whose.user_id, start)
+        lines = await self._read(plan, start)
         if lines.next is not None:
             self._plans[key] = plan
         return lines
 
     async def _plan(self, whose: TextFilter, within: Within) -> Plan:
         db = self._services.db
+        scopes = await db.read(_visible_scopes, whose, within)
+        plan = await self._plan_import(whose, within, scopes)
         seen: set[tuple[str, str]] = set()
-        plan = []
-        for user in await db.read(_visible_scopes, whose, within):
+        for user in scopes:
             for tier, rids in await db.read(user_records.planned, user):
-                plan.append((tier, [each for each in rids if (tier.name, each) not in seen]))
+                read = partial(self._records, tier, whose)
+                plan.append((read, [each for each in rids if (tier.name, each) not in seen]))
                 seen.update((tier.name, each) for each in rids)
         return plan
 
-    async def _read(self, plan: Plan, user_id: str, start: int) -> asks.Lines:
+    async def _plan_import(self, whose: TextFilter, within: Within, scopes: list[UserScope]) -> Plan:
+        """The lines that an import reads after those of `memory_lines`."""
+        assert whose.user_id is not None
+        db = self._services.db
+        in_sight = {*await db.read(personal_texts.memory_ids, whose, within)}
+
+        async def leaving(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
+            return await exportable(tx, [each for each in ids if each in in_sight])
+
+        later: list[tuple[Hlc, MemoryId]] = []  # a source was written before what it has given
+        for page in batched(in_sight, EXPORT_PAGE, strict=False):
+            rows = await db.read(exportable, [*page])
+            ids = await db.read(_later, rows, self._services.local.node_id)
+            later += [(row.first_hlc, row.id) for row in rows if row.id in ids]
+        pages = batched((each for _, each in sorted(later)), EXPORT_PAGE, strict=False)
+        plan: Plan = [(partial(self._memories, leaving), page) for page in pages]
+        graphs = {
+            graph.id: graph
+            for user in scopes
+            for graph in await db.read(related_rows.graphs_of_user, whose.user_id, user.owner.id)
+        }
+        for graph in graphs.values():
+            reader, keys = await db.read(plan_graph, graph, leaving)
+            read = partial(self._graph, reader)
+            plan += [(read, each) for each in batched(keys, PART_KEYS, strict=False)]
+        return plan
+
+    async def _read(self, plan: Plan, start: int) -> asks.Lines:
         data = bytearray()
         end = 0
-        for tier, rids in plan:
+        for read, rids in plan:
             first, end = end, end + len(rids)
             if end <= start:
                 continue
             waiting = rids[max(start - first, 0) :]
             count = len(waiting)
-            page = await self._page(tier, waiting, user_id)
+            page = await read(waiting)
             while len(page) > MAX_PAGE_BYTES and count > 1:  # the records have long texts
                 count //= 2
-                page = await self._page(tier, waiting[:count], user_id)
+                page = await read(waiting[:count])
             data += page
             if count < len(waiting) or len(data) >= asks.ANSWER_BYTES:
                 return asks.Lines(bytes(data), end - len(waiting) + count)
         return asks.Lines(bytes(data))
 
-    async def _page(self, tier: TableTier, rids: list[str], user_id: str) -> bytes:
-        records = await self._services.db.read(records_of, tier, rids, user_id)
+    async def _memories(self, leaving: Leaving, ids: Sequence[MemoryId]) -> bytes:
+        rows = await self._services.db.read(exportable, [*ids])
+        rows.sort(key=lambda row: (row.first_hlc, row.id))
+        return await encode_with_related(self._services, rows, leaving)
+
+    async def _graph(self, reader: GraphReader, keys: Sequence[Key]) -> bytes:
+        parts = reader.parts(self._services.db, keys)
+        return b"".join([encode(related_line(self._services, x)) + b"\n" async for x in parts])
+
+    async def _records(self, tier: TableTier, whose: TextFilter, rids: list[str]) -> bytes:
+        assert whose.user_id is not None
+        records = await self._services.db.read(records_of, tier, rids, whose.user_id)
         for record in records:
             record.fields["stored_on"] = self._services.local.node_id.hex()
         return b"".join(encode(each) + b"\n" for each in records)

@@ -17,6 +17,7 @@ from node.cli.importing import run
 from node.cli.main import cli
 from node.knowledge import exporting
 from node.memory.superseding import corrections
+from node.privacy import asks
 from storage.rows.knowledge import related_rows
 from storage.table_registry import GRAPH_TABLES
 from tests.support.agent_calls import Caller, Json
@@ -262,11 +263,18 @@ async def test_an_officer_s_export_has_the_graph(edge: Edge) -> None:
     assert await taker.answers() == await giver.answers()
 
 
-async def test_a_claim_from_an_access_copy_is_forgotten_with_its_text(edge: Edge) -> None:
+@pytest.mark.parametrize("answer_bytes", [1, asks.ANSWER_BYTES])
+async def test_an_access_copy_has_the_lines_of_an_export(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch, answer_bytes: int
+) -> None:
+    monkeypatch.setattr(asks, "ANSWER_BYTES", answer_bytes)
     giver, taker = await agents(edge)
-    await tell(giver)
+    await giver("modify", id=await tell(giver), importance=0.9)
+    await tell(giver.of("bob"))
     lines = [line for line in await giver("collect_user") if "record" not in line]
-    assert (await taker.take(lines))["stored"] == 2
+    assert lines == await giver("export_user")
+    assert not errors(await taker.take(lines))
+    assert await taker.answers() == await giver.answers()
     await taker("forget", id=await taker.id_of(NOTE))
     assert await taker.texts() == set()
 

@@ -129,8 +129,8 @@ async def _below_sources(context: WriteContext, drafts: Sequence[Draft]) -> dict
 async def _end_replaced(context: WriteContext, drafts: Mapping[int, Draft]) -> None:
     """End the copies of claims and summaries that were replaced after an earlier export.
 
-    Unlike other successors, theirs need not name them. A successor that this node knows already has
-    had its effect, which may have been undone since.
+    Unlike other successors, theirs need not name them. A copy stays if its successor was removed
+    here, or if that is stored and the copy has changed since, as it does when it is restored.
     """
     lines = {
         at: (line, _owner(draft))
@@ -149,7 +149,9 @@ async def _end_replaced(context: WriteContext, drafts: Mapping[int, Draft]) -> N
         known = await find_copies(tx, context.node, successors)
         for at, (line, owner) in lines.items():
             copy = copies.get(at)
-            if at in known or not isinstance(copy, Memory) or copy.superseded_by is not None:
+            if not isinstance(copy, Memory) or copy.superseded_by is not None:
+                continue
+            if at in known and not (isinstance(known[at], Memory) and copy.hlc == copy.first_hlc):
                 continue
             await context.node.scopes.epochs_for_write(tx, owner.agent_id, owner.project_id)
             await context.derivations.lock(tx, owner.agent_id, owner.user_id)

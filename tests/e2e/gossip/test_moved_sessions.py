@@ -79,3 +79,22 @@ def test_a_file_of_an_earlier_release_gets_sessions_from_its_turns(pair, tmp_pat
     assert [(row[1], row[4]) for row in query(new, SESSIONS)] == [("monday", len(MONDAY))]
     say(new, "session", "forget", "monday", "--agent", "ann", "--user", "odile")
     assert not query(new, "SELECT FROM memories WHERE user_id = 'odile'")
+
+
+def test_a_removed_private_memory_stays_out_of_imports_on_the_new_home(pair, tmp_path):
+    old, new = pair
+    export, file = str(tmp_path / "ann.jsonl"), str(tmp_path / "ann.move")
+    with mnemesh.BlockingClient(old.workspace, agent="ann") as agent:
+        odile = agent.for_user("odile")
+        erased, forgotten, _ = (
+            odile.remember(text, visibility="private") for text in (*MONDAY[::2], MORE[0])
+        )
+        say(old, "export", "--agent", "ann", "-o", export)
+        odile.forget(forgotten)
+    old.command("forget", erased.id, "--evidence", "--yes", "--agent", "ann", "--user", "odile")
+    say(old, "agent", "move", "ann", "--to", new.node_id, "-o", file)
+    say(new, "agent", "adopt", file, "--name", "desk")
+
+    say(new, "import", export)
+
+    assert [row[0] for row in query(new, "SELECT content FROM memories")] == [MORE[0]]

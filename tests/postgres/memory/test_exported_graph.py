@@ -198,6 +198,9 @@ async def test_a_later_export_ends_the_value_that_was_replaced_since(
         assert await taker.texts() == await giver.texts()
     successors = {each["superseded_by"] for each in await taker.memories()}
     assert successors == {None, await taker.id_of("takes nothing")}
+    await taker.change("restore_claim_version", attribute_id=await taker.id_of("takes lithium"))
+    await taker.take(await giver.export())
+    assert await taker.texts() - {NOTE} == {"takes lithium"}
 
 
 async def test_a_copy_gets_no_event_of_an_edit_that_it_lacks(edge: Edge) -> None:

@@ -164,6 +164,6 @@ async def test_a_line_stays_out_once_the_equal_memory_that_it_found_is_erased(
         await each.note(SICK)
     lines = await guest.export()
     assert (await marta.take(lines, to_user="marta", from_user="guest"))["deduped"] == 1
-    await done(clerk, "forget", await marta.id_of(SICK), "--evidence", "--yes", *WHOSE)
+    await run(clerk, "forget", await marta.id_of(SICK), "--evidence", "--yes", *WHOSE)
     assert (await marta.take(lines, to_user="marta", from_user="guest"))["refused"] == 1
     assert (await marta.texts(), await guest.texts()) == (set(), {SICK})

@@ -16,20 +16,20 @@ from msgspec import structs
 from node.knowledge.importing import find_memories, store_imported
 from node.memory.context import WriteContext
 from node.memory.forget import forget
+from node.memory.imports.exported_memory import ExportedMemory, find_copies
+from node.memory.superseding import marks
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember_batch
 from node.memory.writing.writer import Outcome, RememberResult
 from storage.errors import MnemeshError, Tombstoned, Unavailable
 from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
+from storage.rows.deletion import tombstones
 from storage.rows.knowledge import related_rows
 from storage.rows.knowledge.related import Hints, Related
 from storage.rows.knowledge.related_rows import Found, Owner
 from storage.rows.memory import former_ids, memories
 from storage.rows.memory.corrections import Mark
-from storage.rows.deletion import tombstones
-from node.memory.imports.exported_memory import ExportedMemory, find_copies
-from node.memory.superseding import marks
 
 VERSIONED: Final = ("ontology", "consolidation")
 """The source types of claims and summaries."""

@@ -162,7 +162,8 @@ async def _check_movable(client: Client, user_id: str) -> None:
 async def transfer(user_id: str, source: Client, target: Client) -> None:
     """Copy what a team has of a user, then forget the originals. It is safe to repeat."""
     copied: list[list[ExportLine]] = []
-    for agent in await _team(source):
+    team = await _team(source)
+    for agent in team:
         lines = await source.api.export_memories(agent_id=agent.id, user_id=user_id)
         if lines:
             await _create_if_missing(target, agent)
@@ -172,6 +173,8 @@ async def transfer(user_id: str, source: Client, target: Client) -> None:
     for batch in copied:
         if ids := [line.id for line in batch if line.kind != "related"]:
             await source.api.forget(ids=ids, agent_id=batch[0].agent_id, user_id=user_id)
+    for agent in team:  # what has no source text would be outdated if the user moved back
+        await source.api.forget_user_graph(user_id, agent_id=agent.id)
 
 
 async def _create_if_missing(target: Client, agent: AgentInfo) -> None:

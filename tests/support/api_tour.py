@@ -296,7 +296,7 @@ async def _privacy(ask: Tour) -> None:
     await ask("GET /api/users", agent_id="ann", limit=1)
     await ask("GET /api/totals", **user)
     await ask("POST /api/users/find", contains="u-")
-    for verb in ("restrict", "unrestrict", "export", "records", "collect", "copy"):
+    for verb in ("restrict", "unrestrict", "export", "records", "collect", "copy", "forget-graph"):
         await ask(f"POST /api/users/{verb}", **user)
     async with trio.open_nursery() as nursery:
         await nursery.start(driver.run, ask.edge.services.erasure)

@@ -140,7 +140,9 @@ async def export_lines(
         yield encode(related_line(services, part)) + b"\n"
 
 
-async def encode_with_related(services: Services, rows: Sequence[Memory], leaving: Leaving) -> bytes:
+async def encode_with_related(
+    services: Services, rows: Sequence[Memory], leaving: Leaving
+) -> bytes:
     """The lines for these memories, with their history and sources."""
     related = await services.db.read(exporting.of_memories, rows, leaving)
     return await encode_export(services, rows, related)

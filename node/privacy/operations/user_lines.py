@@ -13,9 +13,8 @@ from erasure import user_records, users
 from erasure.offline.glossary import TIERS
 from node.api.results import JsonObject, Result, encode
 from node.knowledge.exporting import PART_KEYS, GraphReader, Leaving, by_memory, plan_graph
-from node.memory.reads import EXPORT_PAGE
-from storage.rows.knowledge.related_rows import Key
 from node.memory.operations.exports import encode_export, encode_with_related, related_line
+from node.memory.reads import EXPORT_PAGE
 from node.privacy import asks
 from node.services import Services
 from storage.errors import Conflict, InvalidInput
@@ -23,6 +22,7 @@ from storage.model import Hlc, Memory, MemoryId, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.knowledge import related_rows
+from storage.rows.knowledge.related_rows import Key
 from storage.rows.memory import memories
 from storage.rows.privacy import personal_texts, restrictions
 from storage.rows.privacy.personal_texts import TextFilter, Within
@@ -113,7 +113,9 @@ class RecordPlans:
                 seen.update((tier.name, each) for each in rids)
         return plan
 
-    async def _plan_import(self, whose: TextFilter, within: Within, scopes: list[UserScope]) -> Plan:
+    async def _plan_import(
+        self, whose: TextFilter, within: Within, scopes: list[UserScope]
+    ) -> Plan:
         """The lines that an import reads after those of `memory_lines`."""
         assert whose.user_id is not None
         db = self._services.db

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from storage.model import AgentId, ProjectId, Viewer
+from storage.model import AgentId, Handle, ProjectId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.deletion.scopes import Epochs
@@ -145,3 +145,16 @@ async def drop(tx: Tx, agent_id: AgentId) -> None:
     """Delete the graphs of an agent; the memories of its claims stay."""
     await tx.execute(SQL.allow_purging)  # permits deleting append-only rows
     await tx.execute(SQL.delete_graphs, agent=agent_id)
+
+
+async def are_held(tx: Tx, ids: Sequence[int], users: Sequence[Handle]) -> bool:
+    """Whether a legal hold covers the owners of these graphs, or a memory of their users."""
+    return bool(await tx.fetchval(SQL.are_held, graphs=ids, users=users))
+
+
+async def empty(tx: Tx, ids: Sequence[int]) -> int:
+    """Delete the rows of graphs, but not the sources and hints of memories; counts the entities."""
+    await tx.execute(SQL.allow_purging)
+    count = await tx.execute(SQL.delete_entities, graphs=ids)
+    await tx.execute(SQL.delete_operations, graphs=ids)
+    return count

@@ -1,6 +1,6 @@
 """The ids that a user's memories had before they moved to another agent or node.
 
-A memory that an import found equal to one of its lines also has the id that this copy would have had.
+A memory that an import found equal to a line also has the id that the copy would have had.
 """
 
 from __future__ import annotations

@@ -59,3 +59,20 @@ SELECT set_config('mnemesh.purging', 'on', true);
 -- name: delete_graphs
 -- Delete the graphs of an agent with all their rows.
 DELETE FROM graphs WHERE agent_id = :agent;
+
+-- name: are_held
+-- Whether an open hold is on the agent, project or user of one of these graphs, or on a memory of that agent and user.
+SELECT EXISTS (
+    SELECT FROM erasure_holds h LEFT JOIN scopes s USING (scope_id) LEFT JOIN memories m ON m.id = h.memory_id, graphs g
+    WHERE h.released_at IS NULL AND g.graph_id = ANY (:graphs::integer[])
+      AND (s.ext_id::bytea IN (g.agent_id, g.project_id) OR s.handle = ANY (:users::bytea[])
+           OR (m.agent_id = g.agent_id AND m.user_id = g.user_id)));
+
+-- name: delete_entities
+-- Delete the entities of graphs, with all that refers to them.
+DELETE FROM entities WHERE graph_id = ANY (:graphs::integer[]);
+
+-- name: delete_operations
+-- Delete the proposals of graphs, and the history of their links.
+WITH of_links AS (DELETE FROM entity_dependency_history WHERE graph_id = ANY (:graphs::integer[]))
+DELETE FROM ontology_proposals WHERE graph_id = ANY (:graphs::integer[]);

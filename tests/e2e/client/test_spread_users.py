@@ -230,6 +230,41 @@ def test_corrections_hold_when_a_user_moves_and_end_when_they_are_forgotten(
     asyncio.run(main())
 
 
+def test_a_user_who_moves_back_has_the_graph_as_they_last_left_it(server, nodes):
+    user_id = user_on("a", "graph")
+
+    async def change(app, operation, propose=False, **payload):
+        async with app.shards.user(user_id) as user:
+            await user.api.change_ontology(
+                operation=operation, payload=payload, propose=propose, user_id=user_id
+            )
+
+    def rows(node, columns, table):
+        query = f"SELECT {columns} FROM {table} JOIN graphs USING (graph_id)"
+        return server.sql(f"{query} WHERE user_id = '{user_id}'", database=f"mnemesh_{node}")
+
+    async def main():
+        async with application(server, nodes) as app:
+            await change(app, "create_entity", name="Quill")
+            await change(app, "create_entity_alias", entity="Quill", alias="Nick")
+            await change(app, "set_task", entity="Job", status="open")
+            await change(app, "create_entity", propose=True, name="Maybe")
+            await app.shards.move(user_id, "b")
+            assert not rows("a", "name", "entities")
+            (alias,) = rows("b", "encode(id, 'hex')", "entity_aliases")
+            await change(app, "archive_entity_alias", entity="Quill", alias_id=alias)
+            await change(app, "archive_entity", entity="Quill")
+            await change(app, "finish_task", entity="Job")
+            await app.shards.move(user_id, "a")
+
+    asyncio.run(main())
+    assert not rows("a", "alias", "entity_aliases")
+    assert rows("a", "status", "task_meta") == ["done"]
+    assert rows("a", "status", "ontology_proposals").count("pending") == 1
+    entities = rows("a", "name || ':' || (archived_at IS NOT NULL)", "entities")
+    assert sorted(entities) == ["Job:false", "Quill:true"]
+
+
 def test_a_correction_holds_if_the_new_node_has_its_text_already(server, nodes):
     user_id = user_on("a", "known")
     shared = {"user_id": user_id, "visibility": "global"}

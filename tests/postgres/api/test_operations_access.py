@@ -174,6 +174,7 @@ rotate_node_key       yes   403     403      403      403   403     403    401  
 explain_delivery      yes   403     403      403      403   403     403    401     401     401
 share_project         yes   403     403      403      403   403     403    401     401     401
 set_address           yes   403     403      403      403   403     403    401     401     401
+forget_user_graph     yes   403     403      403      403   403     403    401     401     401
 erase                 yes   yes     403      403      403   403     yes    401     401     401
 erase_agent           yes   yes     yes      403      yes   yes     yes    401     401     401
 erase_self            yes   403     yes      403      yes   yes     403    401     401     401

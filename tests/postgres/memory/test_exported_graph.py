@@ -11,6 +11,7 @@ import pytest
 import trio
 from click.testing import CliRunner
 
+from erasure import legal_holds
 from node.access.authority import Credential
 from node.access.tokens import Permission
 from node.cli.importing import run
@@ -18,6 +19,7 @@ from node.cli.main import cli
 from node.knowledge import exporting
 from node.memory.superseding import corrections
 from node.privacy import asks
+from storage.errors import Conflict
 from storage.rows.knowledge import related_rows
 from storage.table_registry import GRAPH_TABLES
 from tests.support.agent_calls import Caller, Json
@@ -280,6 +282,29 @@ async def test_an_access_copy_has_the_lines_of_an_export(
     assert await taker.answers() == await giver.answers()
     await taker("forget", id=await taker.id_of(NOTE))
     assert await taker.texts() == set()
+
+
+async def test_only_the_named_user_s_graph_is_forgotten(edge: Edge) -> None:
+    ann, colleague = await agents(edge)
+    others = [ann.of("bob"), ann.of(None), colleague]
+    for each in (ann, *others):
+        await tell(each)
+    before = [await each.answers() for each in others]
+    assert await ann("forget_user_graph") == {"entities": 2}
+    assert [await each.answers() for each in others] == before
+    assert {line["kind"] for line in await ann.export()} == {"cell"}
+    await ann("forget", id=await ann.id_of(NOTE))
+    assert await ann.texts() == set()
+
+
+@pytest.mark.slow
+async def test_the_graph_of_a_held_user_stays(served: Edge) -> None:
+    ann, _ = await agents(served)
+    await ann.change("create_link", **LINK)
+    await ann("hold_user", ground=min(legal_holds.GROUNDS))
+    with pytest.raises(Conflict, match="legal hold"):
+        await ann("forget_user_graph")
+    assert await ann.names() == ["Drugco", "The user"]
 
 
 async def test_the_graph_needs_the_permission_to_change_it(edge: Edge) -> None:

@@ -156,9 +156,7 @@ async def test_an_earlier_export_is_refused_after_the_tombstones_have_expired(
     assert (json.loads(said.stdout)["refused"], await having(clerk, "sick")) == (1, [])
 
 
-async def test_a_line_stays_out_once_the_equal_memory_that_it_found_is_erased(
-    clerk: Edge
-) -> None:
+async def test_a_line_stays_out_once_the_equal_memory_that_it_found_is_erased(clerk: Edge) -> None:
     guest, marta = (Caller(clerk.services, "clerk", user) for user in ("guest", "marta"))
     for each in (guest, marta):
         await each.note(SICK)

@@ -1965,6 +1965,23 @@ class Operations:
         )
 
     @api_method
+    def forget_user_graph(
+        self, user_id: str, *, agent_id: str | None = None
+    ) -> types.ForgottenGraph:
+        """Permanently remove a user's entities, aliases, links, tasks and proposals, after a move.
+
+        A user of one agent.
+
+        HTTP: `POST /api/users/forget-graph`. Access: admin.
+        """
+        return self._invoke(
+            "forget_user_graph",
+            mnemesh.types.ForgottenGraph,
+            {"user_id": user_id, "agent_id": agent_id},
+            is_read=False,
+        )
+
+    @api_method
     def get(
         self, id: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.MemoryInfo:

@@ -75,6 +75,7 @@ ROUTES: Final = {
     "find_users": ("POST", "/api/users/find"),
     "forget": ("POST", "/api/memory/forget"),
     "forget_session": ("POST", "/api/sessions/forget"),
+    "forget_user_graph": ("POST", "/api/users/forget-graph"),
     "get": ("GET", "/api/memory/{id}"),
     "get_agent": ("GET", "/api/agents/{name}"),
     "get_assertion": ("GET", "/api/ontology/assertions/{assertion}"),

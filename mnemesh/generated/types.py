@@ -1233,6 +1233,12 @@ class FocalEntity(Record, frozen=True, kw_only=True):
     source: str
 
 
+class ForgottenGraph(Record, frozen=True, kw_only=True):
+    """The number of entities that were removed."""
+
+    entities: int
+
+
 class ForgottenIds(Record, frozen=True, kw_only=True):
     """Memories forgotten by this call, or `already` before it; a legal hold keeps those `held`."""
 

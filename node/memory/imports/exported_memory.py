@@ -181,7 +181,8 @@ async def find_copies(
     origins = [copy.origin(whose) for copy, whose in copies.values()]
     refused = await earlier_rows.refusals(tx, node.scopes.handle_key, origins)
     owned = {position: copy.owned_ids(whose) for position, (copy, whose) in copies.items()}
-    marked = await removal_marks.removed_ids(tx, node.mark_keys, set().union(*owned.values()))
+    absent = {one for each in owned.values() for one in each if one.memory_id not in live}
+    marked = await removal_marks.removed_ids(tx, node.mark_keys, absent)
     found: dict[int, Memory | MnemeshError] = {}
     for at, (position, (copy, whose)) in enumerate(copies.items()):
         if at in refused:

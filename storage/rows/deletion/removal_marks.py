@@ -202,7 +202,8 @@ async def _add_ids(tx: Tx, removal: Removal, ids: Sequence[tuple[Record, MemoryI
 
 async def removed_ids(tx: Tx, keys: MarkKeys, ids: Collection[OwnedId]) -> set[OwnedId]:
     """Those of the ids that a removal has marked, here or on an earlier home of their agent."""
-    names = dict(await tx.fetch(SQL.agent_names, ids=[*{each.agent_id for each in ids}]))
+    agents = await tx.fetch(SQL.agent_names, ids=[*{each.agent_id for each in ids}])
+    names = {row["agent_id"]: row["name"] for row in agents}
     owners = {
         (agent_id, user_id): OwnerMarks.of(keys, names[agent_id], user_id)
         for agent_id, user_id in {each[:2] for each in ids}

@@ -32,7 +32,7 @@ async def store(tx: Tx, former: Mapping[MemoryId, Sequence[MemoryId]]) -> set[Me
 
 async def holders(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, MemoryId]:
     """For each former id among `ids`, a memory that has it."""
-    return dict(await tx.fetch(SQL.holders, ids=list(ids)))
+    return {row["former_id"]: row["id"] for row in await tx.fetch(SQL.holders, ids=list(ids))}
 
 
 async def follow_successors(tx: Tx, ids: Sequence[MemoryId]) -> None:

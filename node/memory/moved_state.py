@@ -15,7 +15,7 @@ from node.index.context import IndexContext
 from storage.content import check_text
 from storage.errors import Conflict, InvalidInput
 from storage.identity import clock
-from storage.model import AgentId, AgentProfile, to_ms
+from storage.model import AgentId, AgentProfile, Scope, ScopeKind, to_ms
 from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows, removal_marks, tombstones
 from storage.rows.deletion.earlier_rows import EarlierRow
@@ -66,7 +66,14 @@ async def _pages(context: IndexContext, agent: AgentProfile) -> AsyncIterator[Se
         yield texts
     async for imports in moved_state.pages(db, ForgottenImport, agent_id=agent.id):
         yield imports
-    agent_mark = OwnerMarks.of(keys, agent.name, None).agent()
+    owner = OwnerMarks.of(keys, agent.name, None)
+    agent_mark = owner.agent()
+    handle = context.node.handle(Scope(ScopeKind.AGENT, agent.id))
+    after = b""
+    # No peer gets the tombstone of a memory that was never shared.
+    while ids := await db.read(moved_state.forgotten_ids, agent.id, handle, after):
+        yield [ErasedImport(owner.memory(each), agent_mark, None, None, None) for each in ids]
+        after = ids[-1]
     async for erased in moved_state.pages(db, ErasedImport, agent_mark=agent_mark):
         yield erased
     async for marks in moved_state.pages(db, RemovalMark, agent_mark=agent_mark, given=of_sessions):

@@ -85,10 +85,9 @@ class ExportedMemory(msgspec.Struct, frozen=True):
     def owned_ids(self, target: Owner | None) -> set[OwnedId]:
         """Its id, and that of its copy for `target`, as the marks of removals know them."""
         agents = [scope.id for scope, _ in self.epochs if scope.kind is ScopeKind.AGENT]
-        ids = {OwnedId(agent_id, self.user_id, self.id) for agent_id in agents}
+        ids = {OwnedId(agent_id, self.id) for agent_id in agents}
         if target is not None:
-            agent_id, _, user_id = target
-            ids.add(OwnedId(agent_id, user_id, self.copy_id(*target)))
+            ids.add(OwnedId(target[0], self.copy_id(*target)))
         return ids
 
     def copy_id(

@@ -70,8 +70,8 @@ class OwnerMarks(msgspec.Struct, frozen=True):
         return self._hash("imports")
 
     def memory(self, memory_id: MemoryId) -> bytes:
-        """Stands for an id that a memory of this owner has had."""
-        return self.masked(self._hash("id", memory_id), size=16)
+        """Stands for an id that a memory of the agent has had, whatever the user."""
+        return self.masked(self.agent() + memory_id, size=16)
 
     def session(self, key: str) -> bytes:
         """Stands for any turn of a session."""
@@ -119,10 +119,9 @@ class Removal(NamedTuple):
 
 
 class OwnedId(NamedTuple):
-    """The id of a memory, with its agent and user."""
+    """The id of a memory, with its agent."""
 
     agent_id: AgentId
-    user_id: str | None
     memory_id: MemoryId
 
 
@@ -203,13 +202,8 @@ async def _add_ids(tx: Tx, removal: Removal, ids: Sequence[tuple[Record, MemoryI
 async def removed_ids(tx: Tx, keys: MarkKeys, ids: Collection[OwnedId]) -> set[OwnedId]:
     """Those of the ids that a removal has marked, here or on an earlier home of their agent."""
     agents = await tx.fetch(SQL.agent_names, ids=[*{each.agent_id for each in ids}])
-    names = {row["agent_id"]: row["name"] for row in agents}
-    owners = {
-        (agent_id, user_id): OwnerMarks.of(keys, names[agent_id], user_id)
-        for agent_id, user_id in {each[:2] for each in ids}
-        if agent_id in names
-    }
-    by_mark = {owners[x[:2]].memory(x.memory_id): x for x in ids if x[:2] in owners}
+    owners = {row["agent_id"]: OwnerMarks.of(keys, row["name"], None) for row in agents}
+    by_mark = {owners[x.agent_id].memory(x.memory_id): x for x in ids if x.agent_id in owners}
     return {by_mark[mark] for (mark,) in await tx.fetch(SQL.marked_ids, marks=[*by_mark])}
 
 

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Meta, structs
 
-from storage.model import AgentId, MemoryId
+from storage.model import AgentId, Handle, MemoryId
 from storage.postgres.pool import Database, Record, Tx
 from storage.postgres.queries import load
 from storage.rows.deletion import erased_imports
@@ -119,6 +119,14 @@ async def pages[Row: MovedRow](
     while rows := await db.read(read, after):
         yield [kind(*values) for _, *values in rows]
         after = rows[-1]["place"]
+
+
+async def forgotten_ids(
+    tx: Tx, agent_id: AgentId, handle: Handle, after: MemoryId
+) -> list[MemoryId]:
+    """A page of the ids of an agent's forgotten memories; `handle` is the agent's."""
+    whose = {"agent_id": agent_id, "handle": handle}
+    return [row[0] for row in await tx.fetch(SQL.forgotten_ids, after=after, limit=PAGE, **whose)]
 
 
 async def put(tx: Tx, agent_id: AgentId, row: OwnedRow) -> None:

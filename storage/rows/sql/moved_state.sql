@@ -67,6 +67,19 @@ WHERE NOT EXISTS (SELECT FROM memory_history WHERE memory_id = :memory_id::bytea
 SELECT DISTINCT ON (id_mark) id_mark AS place, id_mark, agent_mark, owner_mark, wrapped_key, marks FROM erased_imports
 WHERE agent_mark = :agent_mark AND id_mark > coalesce(:after::bytea, '') ORDER BY id_mark LIMIT :limit;
 
+-- name: forgotten_ids
+-- A page of the ids that an agent's memories had when they were removed for good.
+(SELECT memory_id::bytea FROM tombstones t
+ WHERE agent_handle = :handle AND memory_id > :after::bytea
+   AND NOT EXISTS (SELECT FROM memories m WHERE m.id = t.memory_id)
+ ORDER BY t.memory_id LIMIT :limit)
+UNION
+(SELECT DISTINCT ON (h.memory_id) memory_id::bytea FROM memory_history h
+ WHERE agent_id = :agent_id AND memory_id > :after::bytea AND event = 'deleted' AND changed_by NOT LIKE 'peer:%'
+   AND NOT EXISTS (SELECT FROM memories m WHERE m.id = h.memory_id)
+ ORDER BY h.memory_id LIMIT :limit)
+ORDER BY 1 LIMIT :limit;
+
 -- name: marks
 -- A page of an agent's other marks. Those from before 0.7 name no agent, and are found only if they are given.
 SELECT mark AS place, mark, max(stamp) AS stamp, max(expires_at) AS expires_at FROM removal_marks

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.e2e
 MONDAY = ["I am allergic to celery.", "Noted.", "My locker code is 4417.", "Saved."]
 TUESDAY = ["I was in hospital last week.", "Get well soon."]
 MORE = ["Suggest a soup.", "Leek."]
+ODILE = "SELECT content FROM memories WHERE user_id = 'odile'"
 SESSIONS = "SELECT user_id, key, started_at, ended_at, next_position FROM sessions ORDER BY 1, 2"
 
 
@@ -95,6 +96,7 @@ def test_a_removed_private_memory_stays_out_of_imports_on_the_new_home(pair, tmp
     say(old, "agent", "move", "ann", "--to", new.node_id, "-o", file)
     say(new, "agent", "adopt", file, "--name", "desk")
 
-    say(new, "import", export)
+    done = new.command("import", export)
+    assert "0 stored, 1 known already, 2 refused" in done.stdout + done.stderr
 
-    assert [row[0] for row in query(new, "SELECT content FROM memories")] == [MORE[0]]
+    assert [row[0] for row in query(new, ODILE)] == [MORE[0]]

@@ -288,6 +288,7 @@ TELLING_NOTHING: Final = {
     "GET /api/requests/{id}/letter",
     "POST /api/restrictions", "GET /api/restrictions", "POST /api/restrictions/lift",
     "POST /api/erasures/user", "POST /api/users/report", "POST /api/users/hold",
+    "POST /api/users/forget-graph",
     "GET /api/users", "GET /api/totals", "POST /api/users/restrict", "POST /api/users/unrestrict",
     "POST /api/holds", "GET /api/holds", "DELETE /api/holds/{id}",
     "POST /api/erasures", "GET /api/erasures", "GET /api/erasures/{id}",

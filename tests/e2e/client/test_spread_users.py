@@ -197,7 +197,7 @@ async def move_alone(user_id, source, target):
 
 
 @pytest.mark.parametrize("with_team", [True, False])
-def test_corrections_hold_when_a_user_moves_and_end_when_they_are_forgotten(
+def test_corrections_hold_when_a_user_moves_and_end_when_they_are_deleted(
     server, nodes, with_team
 ):
     user_id = user_on("a", f"corrected-{with_team}")
@@ -222,8 +222,8 @@ def test_corrections_hold_when_a_user_moves_and_end_when_they_are_forgotten(
                     await move_alone(user_id, support[source], support[target])
                 await all_see(support.values(), user_id, current)
 
-            await support["c"].forget(york, user_id=user_id)
-            await billing["c" if with_team else "a"].forget(card, user_id=user_id)
+            await support["c"].delete(york, user_id=user_id)
+            await billing["c" if with_team else "a"].delete(card, user_id=user_id)
             current = ["Lives in Leeds", "Pays by cheque", "Drinks tea"]
             await all_see(support.values(), user_id, current)
 
@@ -277,7 +277,7 @@ def test_a_correction_holds_if_the_new_node_has_its_text_already(server, nodes):
             right = await app.agents["a"].remember("Lives in York", replaces=wrong, **shared)
             await app.shards.move(user_id, "c")
             await all_see(app.agents.values(), user_id, ["Lives in York"])
-            await app.agents["c"].forget(right, user_id=user_id)
+            await app.agents["c"].delete(right, user_id=user_id)
             await all_see(app.agents.values(), user_id, ["Lives in Leeds"])
 
     asyncio.run(main())

@@ -33,7 +33,15 @@ from storage.rows.memory.corrections import Mark
 
 VERSIONED: Final = ("ontology", "consolidation")
 """The source types of claims and summaries."""
-EDITABLE: Final = ("content", "type", "importance", "pinned", "visibility", "metadata", "expires_at")
+EDITABLE: Final = (
+    "content",
+    "type",
+    "importance",
+    "pinned",
+    "visibility",
+    "metadata",
+    "expires_at",
+)
 
 
 class Attached(NamedTuple):

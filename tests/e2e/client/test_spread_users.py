@@ -197,9 +197,7 @@ async def move_alone(user_id, source, target):
 
 
 @pytest.mark.parametrize("with_team", [True, False])
-def test_corrections_hold_when_a_user_moves_and_end_when_they_are_deleted(
-    server, nodes, with_team
-):
+def test_corrections_hold_when_a_user_moves_and_end_when_they_are_deleted(server, nodes, with_team):
     user_id = user_on("a", f"corrected-{with_team}")
 
     async def main():

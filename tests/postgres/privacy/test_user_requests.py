@@ -153,7 +153,7 @@ async def test_the_export_has_every_record_that_an_erasure_would_delete(
         assert text in exported
     assert "Bob" not in exported
     assert "\\\\x" not in exported
-    lines = [*map(json.loads, exported.splitlines())]
+    lines = [x for x in map(json.loads, exported.splitlines()) if x.get("kind") != "related"]
     plan = (await ok(node, "/api/erasures/user", WHOSE | {"dry_run": True}))["plan"]["tiers"]
     assert Counter(each.get("record", "pg.memories") for each in lines) == +Counter(plan)
     for tier in TABLE_TIERS:  # also those in which Ann has nothing

@@ -187,7 +187,7 @@ def _collect(
             advance(1)
             if line.startswith('{"record":"node"'):
                 missing.append(json.loads(line)["what"])
-            elif line.startswith('{"record":'):
+            elif line.startswith('{"record":') or json.loads(line)["kind"] == "related":
                 records += 1
             else:
                 memories += 1

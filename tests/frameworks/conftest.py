@@ -196,6 +196,10 @@ class OwnNode:
         finally:
             self._command("up", "--detach")
 
+    def await_spool(self):
+        spool = self._path / "memory" / "spool"
+        wait_until(lambda: not any(each.is_file() for each in spool.rglob("*")), "it is empty")
+
     def pass_ttl(self):
         """Make all memories older than the TTL, and enforce it."""
 

@@ -201,6 +201,7 @@ def test_during_an_outage_no_call_claims_to_have_saved_or_removed_anything(own_n
         for call in (lambda: save.run(contents=[FINDING, "Cables are free"]), memory.reset):
             with pytest.raises(NodeUnavailable):
                 call()
+    own_node.await_spool()
     assert contents(memory.recall("cells and cables")) == sorted([FINDING, "Cables are free"])
 
 

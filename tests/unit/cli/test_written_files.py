@@ -35,7 +35,7 @@ WRITING: dict[str, tuple[tuple[str, ...], dict[str, Any]]] = {
         ("ann",),
         {"node_id": "n", "memories": [], "not_searched": [], "other_projects": 0},
     ),
-    "user export": (("ann",), {"content": "x"}),
+    "user export": (("ann",), {"content": "x", "kind": "cell"}),
     "token create": (
         ("--role", "officer", "--all", "--json"),
         {"id": "t", "token": "x", "expiresAt": "1"},

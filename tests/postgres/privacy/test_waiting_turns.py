@@ -41,7 +41,7 @@ async def test_what_was_captured_before_an_erasure_is_refused(edge: Edge, erased
         "project": team,
     }[erased]
     done = await requests.erase(edge.services.erasure, request(scope))
-    assert any("other machines" in each for each in predicate(done.certificate)["not_covered"])
+    assert any("in a spool" in each for each in predicate(done.certificate)["not_covered"])
     edge.world.pass_time(minutes=1)
     if scope is team:
         await requests.reopen(edge.services.erasure, team)

@@ -14,6 +14,7 @@ from tests.support.tables import tables_with
 
 pytestmark = pytest.mark.slow
 
+GREETING = ("Hello again", "Welcome back")
 LONG_AGO = (START - timedelta(days=100)).isoformat()
 HISTORY = ("I was in hospital", "Which hospital?", "The hospital in Ely", "That hospital is good")
 
@@ -72,21 +73,35 @@ async def test_a_summary_stays_as_long_as_a_rule_keeps_its_turns(edge):
         assert await sweep(edge.world) == deleted
 
 
-@pytest.mark.parametrize("is_purged", [False, True])
-@pytest.mark.parametrize("resent", [HISTORY, HISTORY[2:], HISTORY[:2]])
-@pytest.mark.parametrize("new", [(), ("Hello again", "Welcome back")])
-async def test_a_resent_history_brings_nothing_back(edge, is_purged, resent, new):
+async def expired_chat(edge, is_purged):
     await append(edge, "chat", *HISTORY)
     await call(edge, "end", session="chat")
     configure(edge.world, conversation_ttl="90d")
     for days in (91, 31 * is_purged):
         edge.world.pass_time(days=days)
         await sweep(edge.world)
+
+
+@pytest.mark.parametrize("is_purged", [False, True])
+@pytest.mark.parametrize(
+    ("resent", "new"),
+    [(HISTORY, ()), (HISTORY, GREETING), (HISTORY[2:], GREETING), (HISTORY[:2], GREETING)],
+)
+async def test_a_resent_history_brings_nothing_back(edge, is_purged, resent, new):
+    await expired_chat(edge, is_purged)
     for _ in range(2):
         await edge.post(
             "/api/sessions/append", {"session": "chat", "messages": said(*resent, *new)}
         )
         assert await live_texts(edge.world) == set(new)
+
+
+@pytest.mark.parametrize("is_purged", [False, True])
+@pytest.mark.parametrize("exchange", [HISTORY[2:], HISTORY[:2]])
+async def test_a_single_exchange_that_repeats_an_expired_one_is_new(edge, is_purged, exchange):
+    await expired_chat(edge, is_purged)
+    await append(edge, "chat", *exchange)
+    assert await live_texts(edge.world) == set(exchange)
 
 
 async def put_item(edge, root, text):

@@ -39,6 +39,8 @@ BROKEN_AFTER_NINTH = (
     # A member of another version counts as offline.
     r"\ballow_outdated\b",
     r"^http POST /api/node/rotate-key body$",  # that was its only field
+    # What a dated claim corrects is on its row of the graph, since it applies only from that date.
+    r"^/api/memory/export\[\]\.corrects is missing$",
     # It was always 0.
     r"^metric mnemesh_gossip_hlc_parked$",
 )

@@ -144,7 +144,8 @@ async def test_a_receipt_cannot_make_the_erasure_of_a_project_wait_for_an_outsid
     true = await peer.one("SELECT body FROM outbox WHERE topic = 'erasure.document'")
     lie = changed(peer, true, forwarded_to=[third.id.hex()])
     verdict = await receipts.record_document(origin.ctx, peer.id, lie)
-    assert (verdict, await carry(origin, third)) == ("refused:unknown_recipient", [])
+    assert verdict == "refused:unknown_recipient"
+    assert await carry(origin, third) == [("ledger.head", "accepted")]  # as a keeper of the ledger
     member = changed(peer, true, forwarded_to=[origin.id.hex()])
     assert await receipts.record_document(origin.ctx, peer.id, member) == "accepted"
 

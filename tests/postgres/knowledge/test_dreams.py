@@ -72,12 +72,13 @@ async def test_only_a_changed_entity_costs_a_call(edge, chat):
     assert await dream(edge, chat) == 0
 
 
-async def test_a_summary_ends_and_returns_with_a_claim(edge, chat):
+@pytest.mark.parametrize(("removal", "returns"), [("delete", True), ("forget", False)])
+async def test_a_summary_ends_and_returns_with_a_claim(edge, chat, removal, returns):
     new = fact("I work at Lumo now", "employer", "The user works at Lumo.")
     successor = await note(edge, chat, "2026-07-25", new["quote"], new)
     assert TRIPS not in await context_of(edge, "Where do I work?")
-    await post(edge, "memory/forget", id=successor, user_id="ann")
-    assert SUMMARY in await context_of(edge, "Where do I work?")
+    await post(edge, f"memory/{removal}", id=successor, user_id="ann")
+    assert (SUMMARY in await context_of(edge, "Where do I work?")) == returns
 
 
 async def test_an_assertion_does_not_pass_for_the_users_words(edge, chat):

@@ -169,11 +169,6 @@ def required_values(conditions: str) -> list[tuple[str, object]]:
     ]
 
 
-def tests_only_values(conditions: str) -> bool:
-    """Whether every object with the `required_values` satisfies these conditions."""
-    return len(required_values(conditions)) == len(_conditions(conditions))
-
-
 @lru_cache(maxsize=64)
 def _conditions(text: str) -> list[tuple[str, str, Any]]:
     return [(key, comparison, wanted) for key, comparison, wanted in _load(text)]

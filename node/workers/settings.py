@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from node.config.load import Config
 from node.config.units import format_duration
 from node.workers.policy.rules import Rule, configured_rules
-from storage.rows.deletion.removal_marks import SESSION_PERIOD, WRITE_PERIOD
+from storage.rows.deletion.removal_marks import QUEUE_PERIOD, SESSION_PERIOD, WRITE_PERIOD
 
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
@@ -168,7 +168,7 @@ def retention_periods(config: Config, rules: Iterable[Rule] = ()) -> list[dict[s
             "marks of forgotten texts",
             "rejecting repeated requests",
             f"{SESSION_PERIOD.days}d",
-            f"keyed hashes; {WRITE_PERIOD.days}d outside sessions",
+            f"keyed hashes and encrypted filters; {QUEUE_PERIOD.days}d outside sessions",
             "",
         ),
         (

@@ -53,30 +53,32 @@ async def lock_replaced(
         ids = tuple(await former_ids.present_ids(tx, ids, new.user_id))
     rows = {row.id: row for row in await memories.lock_live(tx, ids)}
     equal = await memories.find_duplicate(tx, new, mergeable=True)
+    # Nobody can mend a note from a queue, so it replaces what it still can.
+    has_waited = draft.captured_at is not None and not draft.abandons
     found: list[Predecessor] = []
     for memory_id in dict.fromkeys(ids):
         row = rows.get(memory_id)
-        name = id_text(memory_id)
         if equal is not None and memory_id in equal.corrects:
             continue
         if row is None and (earlier := _found_remotely(context, new, memory_id)) is not None:
             found.append(earlier)
             continue
         if row is None or not _may_replace(context, new, row, confined=draft.confined):
+            if has_waited:
+                continue
+            name = id_text(memory_id)
             return NotFound(f"replaces: the agent has no memory {name} in its project")
-        if row.source_type == ITEM:
-            return StateConflict("item", f"replaces: {name} is an item; put its key again instead")
-        if equal is not None and equal.id == row.id:
-            return InvalidInput(f"replaces: {name} is the same memory; use modify to change it")
         if equal is not None and row.superseded_by == equal.id:
             continue
-        if row.superseded_by is not None or row.id in taken:
-            message = f"replaces: {name} was already replaced by another memory"
-            return StateConflict("superseded", message, row.superseded_by)
-        found.append(Predecessor.of(row, new.agent_id))
+        if (obstacle := _obstacle(row, equal, taken)) is None:
+            found.append(Predecessor.of(row, new.agent_id))
+        elif not has_waited:
+            return obstacle
     named = [each for each in found if not each.is_own]
     is_ended = equal is not None and (equal.superseded_by is not None or equal.id in taken)
     if equal is not None and is_ended and found:
+        if has_waited:
+            return []
         message = "replaces: an identical memory is already stored and was itself replaced"
         return StateConflict("superseded", message, equal.id)
     is_readable = new.project_id is None and new.visibility is Visibility.GLOBAL
@@ -88,6 +90,21 @@ async def lock_replaced(
     if len(named) + len(kept) > MAX_CORRECTED:
         return InvalidInput(f"replaces: a memory can correct at most {MAX_CORRECTED} of colleagues")
     return found
+
+
+def _obstacle(
+    old: Memory, equal: Memory | None, taken: Collection[MemoryId]
+) -> MnemeshError | None:
+    """Why a memory that the agent may replace cannot be replaced now."""
+    name = id_text(old.id)
+    if old.source_type == ITEM:
+        return StateConflict("item", f"replaces: {name} is an item; put its key again instead")
+    if equal is not None and equal.id == old.id:
+        return InvalidInput(f"replaces: {name} is the same memory; use modify to change it")
+    if old.superseded_by is not None or old.id in taken:
+        message = f"replaces: {name} was already replaced by another memory"
+        return StateConflict("superseded", message, old.superseded_by)
+    return None
 
 
 def _may_replace(context: IndexContext, new: Memory, old: Memory, *, confined: bool) -> bool:

@@ -300,7 +300,7 @@ def check_all(
     for position, draft in enumerate(drafts):
         try:
             content = _stored_content(context, draft)
-            checked[position] = _check(context, draft)
+            checked[position] = checked_draft(context, draft)
             if draft.vector is not None:
                 vectors[position] = client_vector(context.embedder, draft.vector)
         except InvalidInput as error:
@@ -373,7 +373,7 @@ def as_stored(vectors: NDArray[np.float32]) -> NDArray[np.float32]:
     return vectors.astype(WIRE_DTYPE).astype(np.float32)
 
 
-def _check(context: IndexContext, draft: Draft) -> Draft:
+def checked_draft(context: IndexContext, draft: Draft) -> Draft:
     """The draft with labels in their normal form. Raises InvalidInput that names the field."""
     kind, tags = check_type_and_tags(draft.type, draft.tags, draft.importance)
     if draft.user_id is not None:

@@ -1,34 +1,29 @@
 """The marks against which a write is checked that has waited in a queue; see `removal_marks.py`.
 
 A forget by filters is a row of `forgotten_texts` too, so that it expires, moves and is erased like
-the others. Its `session_mark` stands for the owner, its `turn_mark` is the marks of its conditions
-in a row, and its period runs from `said_at` to `stamp`.
+the others. Its `session_mark` stands for the owner, and its `turn_mark` has the encrypted filters.
 """
 
 from __future__ import annotations
 
+import hmac
 from collections.abc import Sequence
 from datetime import datetime
 from hashlib import blake2b
-from itertools import batched
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+import msgspec
+from cryptography.hazmat.primitives.ciphers.aead import AESSIV
+
+from storage.filters import Filters
 from storage.identity import clock
-from storage.model import AgentProfile, Hlc, to_ms
+from storage.model import AgentProfile, to_ms
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows.deletion.removal_marks import MARK_BYTES
+from storage.rows.deletion.removal_marks import MARK_BYTES, QUEUE_PERIOD, OwnerMarks, Removal
 
 SQL = load("queue_marks")
-
-
-class FilterMark(NamedTuple):
-    """A forget of the owner's memories from a period that meet all conditions."""
-
-    owner: bytes
-    conditions: frozenset[bytes]
-    since: datetime | None
-    until: Hlc
+KEY_LABEL: Final = b"mnemesh/forget/filters/v1"
 
 
 class Left(NamedTuple):
@@ -36,41 +31,44 @@ class Left(NamedTuple):
 
     has_session: bool
     texts: set[bytes]
-    filters: list[frozenset[bytes]]
+    filters: list[Filters]
 
 
-async def add_filters(
-    tx: Tx, agent: AgentProfile, marks: Sequence[FilterMark], expires_at: datetime
-) -> None:
-    """Store the marks of a forget by filters."""
-    rows = []
-    for mark in marks:
-        conditions = b"".join(sorted(mark.conditions))
-        rows.append(
-            {
-                "agent_id": agent.id,
-                "project_id": agent.project_id,
-                "user_id": agent.user_id,
-                "identity": blake2b(mark.owner + conditions, digest_size=MARK_BYTES).digest(),
-                "owner": mark.owner,
-                "conditions": conditions,
-                "since": mark.since,
-                "until": mark.until,
-                "expires_at": expires_at,
-            }
-        )
-    await tx.executemany(SQL.add_filter, rows)
+async def add_filters(tx: Tx, removal: Removal, agent: AgentProfile, filters: Filters) -> None:
+    """Store the mark of a forget by filters."""
+    owner = OwnerMarks.of(removal.keys, agent.name, agent.user_id)
+    owner_mark = owner.forgets(all_users=agent.users.all_users)
+    sealed = _cipher(owner).encrypt(msgspec.msgpack.encode(filters), None)
+    await tx.execute(
+        SQL.add_filters,
+        agent_id=agent.id,
+        project_id=agent.project_id,
+        user_id=agent.user_id,
+        identity=blake2b(owner_mark + sealed, digest_size=MARK_BYTES).digest(),
+        owner=owner_mark,
+        filters=sealed,
+        stamp=removal.stamp,
+        expires_at=removal.now + QUEUE_PERIOD,
+    )
 
 
 async def left_since(
-    tx: Tx, at: datetime, *, session: bytes | None, texts: Sequence[bytes], owners: Sequence[bytes]
+    tx: Tx, owner: OwnerMarks, at: datetime, *, session: str | None, texts: Sequence[bytes]
 ) -> Left:
-    """Which of these marks have been left since `at`, and the owners' filters that include it."""
-    stamp = clock.from_millis(max(to_ms(at), 0))
+    """Whether the session was removed since `at`, and which texts and filters were forgotten."""
     (row,) = await tx.fetch(
-        SQL.left_since, at=at, stamp=stamp, session=session, texts=texts, owners=owners
+        SQL.left_since,
+        stamp=clock.from_millis(max(to_ms(at), 0)),
+        session=None if session is None else owner.session(session),
+        texts=texts,
+        owners=[owner.forgets(all_users=False), owner.forgets(all_users=True)],
     )
     filters = [
-        frozenset(map(bytes, batched(each, MARK_BYTES, strict=True))) for each in row["filters"]
+        msgspec.msgpack.decode(_cipher(owner).decrypt(each, None), type=Filters)
+        for each in row["filters"]
     ]
     return Left(row["has_session"], set(row["texts"]), filters)
+
+
+def _cipher(owner: OwnerMarks) -> AESSIV:
+    return AESSIV(hmac.digest(owner.node_key, KEY_LABEL + owner.agent(), "sha512"))

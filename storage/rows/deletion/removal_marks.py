@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from mnemesh.spool import MAX_AGE_DAYS
 from storage.model import AgentId, Hlc, MemoryId, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
@@ -26,6 +27,8 @@ from storage.rows.deletion.mark_keys import MarkKeys
 SQL = load("removal_marks")
 WRITE_PERIOD: Final = timedelta(days=1)
 """How long a late or repeated write is recognised."""
+QUEUE_PERIOD: Final = timedelta(days=MAX_AGE_DAYS)
+"""How long a write can wait in a spool without undoing a forget."""
 SESSION_PERIOD: Final = timedelta(days=365)
 """How long a chat can be continued without bringing back its removed turns."""
 MARK_BYTES: Final = 12
@@ -89,13 +92,10 @@ class OwnerMarks(msgspec.Struct, frozen=True):
         """Stands for a message with that text, anywhere in a session."""
         return self._hash("turn", session, digest)
 
-    def filters(self, *, all_users: bool) -> bytes:
+    def forgets(self, *, all_users: bool) -> bytes:
         """Stands for the forgets by filters of this owner, or of all the agent's users."""
-        return self._hash("filters", all_users)
-
-    def attribute(self, attribute: Sequence[object]) -> bytes:
-        """Stands for a field with a value, which a filter asks for or a write has."""
-        return self._hash("attribute", *attribute)
+        owner = msgspec.structs.replace(self, user_id=None) if all_users else self
+        return owner._hash("forgets", all_users)
 
     def masked(self, digest: bytes, *, size: int) -> bytes:
         """Stands for a digest against which nobody without the key may test a guess."""
@@ -150,8 +150,10 @@ async def mark_forgotten(tx: Tx, removal: Removal, ids: Sequence[MemoryId]) -> N
     rows = await tx.fetch(SQL.memories, ids=list(ids))
     await _add_ids(tx, removal, [(row, each) for row in rows for each in row["former_ids"] or ()])
     for row in rows:
-        is_long_deleted = row["deleted_at"] and row["deleted_at"] < removal.now - WRITE_PERIOD
-        if is_long_deleted and not row["is_turn"]:
+        age = removal.now - (row["deleted_at"] or removal.now)
+        if age > WRITE_PERIOD and not row["is_turn"]:  # only a write from a queue can be that late
+            if age < QUEUE_PERIOD and not row["is_erased"]:
+                texts += _marks_of_texts(removal, row)
             continue
         without_text = _marks_without_text(removal, row, with_owner=True)
         if row["is_erased"]:  # a legal hold has kept its row until now
@@ -258,7 +260,7 @@ def _marks_of_texts(removal: Removal, row: Record) -> list[dict[str, Any]]:
             "position": row["position"] if is_turn and digest == row["digest"] else None,
             "said_at": row["said_at"] if is_turn else None,
             "stamp": removal.stamp,
-            "expires_at": removal.now + (SESSION_PERIOD if is_turn else WRITE_PERIOD),
+            "expires_at": removal.now + (SESSION_PERIOD if is_turn else QUEUE_PERIOD),
         }
         for digest in {row["digest"], *row["digests"]}
     ]

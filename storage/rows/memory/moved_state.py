@@ -56,7 +56,7 @@ class ForgottenText(OwnedRow, frozen=True, tag="forgotten_text"):
     write_mark: Mark
     key_mark: Mark | None
     session_mark: Mark | None
-    turn_mark: bytes | None  # any number of marks, for a forget by filters
+    turn_mark: bytes | None  # or the encrypted filters of a forget
     position: Position | None
     said_at: Time | None
     stamp: Stamp

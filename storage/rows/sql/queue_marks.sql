@@ -1,12 +1,12 @@
 -- The marks against which a write is checked that has waited in a queue.
 
--- name: add_filter
+-- name: add_filters
 -- Store a forget by filters.
-INSERT INTO forgotten_texts (agent_id, project_id, user_id, write_mark, session_mark, turn_mark, said_at, stamp, expires_at)
-VALUES (:agent_id, :project_id, :user_id, :identity, :owner, :conditions, :since, :until, :expires_at);
+INSERT INTO forgotten_texts (agent_id, project_id, user_id, write_mark, session_mark, turn_mark, stamp, expires_at)
+VALUES (:agent_id, :project_id, :user_id, :identity, :owner, :filters, :stamp, :expires_at);
 
 -- name: left_since
--- Whether a session was removed from a time on, which texts were forgotten, and the filters whose period has that time.
+-- Whether a session was removed from a time on, and which texts and filters were forgotten since.
 SELECT EXISTS (SELECT FROM removal_marks WHERE mark = :session::bytea AND stamp >= :stamp::bigint) AS has_session,
        ARRAY(SELECT turn_mark FROM forgotten_texts
              WHERE session_mark = :session::bytea AND stamp >= :stamp::bigint AND turn_mark IS NOT NULL
@@ -14,5 +14,4 @@ SELECT EXISTS (SELECT FROM removal_marks WHERE mark = :session::bytea AND stamp 
              SELECT write_mark FROM forgotten_texts
              WHERE write_mark = ANY ((SELECT :texts::bytea[])::bytea[]) AND stamp >= :stamp::bigint) AS texts,
        ARRAY(SELECT DISTINCT turn_mark FROM forgotten_texts
-             WHERE session_mark = ANY ((SELECT :owners::bytea[])::bytea[]) AND stamp >= :stamp::bigint
-               AND coalesce(said_at <= :at::timestamptz, true)) AS filters;
+             WHERE session_mark = ANY ((SELECT :owners::bytea[])::bytea[]) AND stamp >= :stamp::bigint) AS filters;

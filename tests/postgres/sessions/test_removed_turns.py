@@ -71,7 +71,7 @@ async def test_marks_expire(edge):
     await forget(edge, "A")
     note = await post(edge, "memory/remember", content="A note", idempotency_key="k")
     await post(edge, "memory/forget", ids=[note["id"]])
-    for days, left in ((0, (3, 1)), (2, (2, 0)), (365, (0, 0))):
+    for days, left in ((0, (3, 1)), (2, (3, 0)), (30, (2, 0)), (365, (0, 0))):
         edge.world.pass_time(days=days)
         await edge.world.retention().sweep()
         assert await count_marks(edge) == left

@@ -91,6 +91,16 @@ class OutageGuard:
             self._keep(write, error, subject)
             return None
 
+    def store_note(self, write: Write, send: Callable[[], T]) -> T | None:
+        """Like `store`, for a model's note. It waits only in an outage; the model gets refusals."""
+        try:
+            return self.required(write, send)
+        except ClientError as error:
+            if not _keeps_out(error):
+                raise
+            self._keep(write, error, "a note")
+            return None
+
     async def astore(self, write: Write, client: Client, subject: str) -> None:
         """Make a write with an awaitable client for its owner. Raises SpoolFull."""
         try:
@@ -152,7 +162,7 @@ class OutageGuard:
             running.cancel()
 
     def _report(self, error: ClientError, loss: str) -> None:
-        if self._strict or not (_is_outage(error) or error.code in BARRED):
+        if self._strict or not _keeps_out(error):
             raise error
         warn(f"{loss}, because the node is unavailable ({error})")
 
@@ -228,6 +238,11 @@ _STATES: Final[dict[tuple[object, ...], _NodeState]] = {}
 def _state_of(destination: Destination) -> _NodeState:
     key = (os.getpid(), *map(str, destination.addresses))  # a forked process has no probes running
     return _STATES.get(key) or _STATES.setdefault(key, _NodeState())
+
+
+def _keeps_out(error: ClientError) -> bool:
+    """Whether every other call of the client would fail too."""
+    return _is_outage(error) or error.code in BARRED
 
 
 def _is_outage(error: ClientError) -> bool:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from mnemesh.adapters.common import log, query_of, session_key, warn
 from mnemesh.adapters.hosts.repeats import keys_of_known_parts
 from mnemesh.adapters.hosts.settings import Settings
 from mnemesh.adapters.outages import OutageGuard
 from mnemesh.adapters.writes import Owner, exchange_fields, new_write
-from mnemesh.client import BlockingClient, ClientError, Refused, SpoolFull
+from mnemesh.client import BlockingClient, ClientError, Refused, Remembered, SpoolFull
 from mnemesh.client.conversations import without_user
 
 T = TypeVar("T")
@@ -120,6 +120,14 @@ class HostMemory:
         except ClientError as error:
             warn(f"an exchange was not stored ({error})")
         return []
+
+    def remember(self, user_id: str | None, **fields: Any) -> Remembered | None:
+        """Store a model's note; None if it waits in the spool. Raises ClientError."""
+        owner = Owner(self._agent_name, user_id)
+        with without_user():
+            write = new_write(owner, "remember", fields, self._project_name)
+        send = partial(self._run, user_id, lambda client: client.remember(**fields))
+        return self._guard.store_note(write, send)
 
     def close(self) -> None:
         self._node.close()

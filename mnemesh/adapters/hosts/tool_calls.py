@@ -12,7 +12,7 @@ from mnemesh.adapters.common import query_of, session_key
 from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.tools import ANSWERS, FORGET, RECALL, REMEMBER
 from mnemesh.assistants.forgetting import CONSENT_WORDS, REMOVAL, asks_to_forget
-from mnemesh.client import BlockingClient, InvalidArgument, Refused, Remembered
+from mnemesh.client import BlockingClient, InvalidArgument, Refused
 
 if TYPE_CHECKING:
     from mnemesh.types import MemoryInfo
@@ -71,15 +71,15 @@ class ToolCalls(msgspec.Struct, frozen=True):
     def _remember(self, note: _Note) -> str:
         if note.share and not self.may_share:
             raise InvalidArgument(ANSWERS["not_shared"])
-        visibility = "global" if note.share else self.memory.visibility
-
-        def store(client: BlockingClient) -> Remembered:
-            replaces = note.replaces or ()
-            return client.remember(
-                note.content, replaces=replaces, visibility=visibility, scrub=True
-            )
-
-        stored = self.memory.call(None if note.share else self.user_id, store)
+        stored = self.memory.remember(
+            None if note.share else self.user_id,
+            content=note.content,
+            replaces=note.replaces or [],
+            visibility="global" if note.share else self.memory.visibility,
+            scrub=True,
+        )
+        if stored is None:
+            return ANSWERS["waiting"]
         answer = f"{ANSWERS['shared' if note.share else 'stored']} {stored.id}"
         return f"{ANSWERS['scrubbed']}\n{answer}" if stored.scrubbed else answer
 

@@ -17,6 +17,7 @@ ANSWERS: Final = {
     "nothing": "Nothing is stored about that.",
     "stored": "Stored for this conversation's user, with the id",
     "shared": "Shared with the team, with the id",
+    "waiting": "The memory is out of reach for now. The note will be stored once it is back.",
     "scrubbed": "Credentials or private text were removed from the note.",
     "not_shared": "The operator has not allowed sharing, so nothing was stored.",
     "no_user": "Nobody is talking to you in this run, so it has no personal memories.",

@@ -2,6 +2,7 @@
 import { destinationOf, type Mnemesh } from "./client.js";
 import { ClientError, NodeUnavailable, Refused, SpoolFull } from "./errors.js";
 import { OUTAGE_CODES } from "./generated/routes.js";
+import { SPOOL } from "./generated/spool.js";
 import { type Destination, isRejection, keepers, type Owner, Spool, type Write } from "./spool.js";
 
 /** How long a call waits for a probe during an outage. */
@@ -66,6 +67,18 @@ export class OutageGuard {
   async store(loss: string, write: Write): Promise<void> {
     const signal = await this.#signal();
     await this.#orWarn(loss, () => this.#sendOrKeep(write, signal, () => this.#destination.store(write, signal)));
+  }
+
+  /** Like `required`, for `work` that makes a model's note. In an outage the note waits, and the result is undefined. */
+  async storeNote<T>(write: Write, work: (signal: AbortSignal) => Promise<T>): Promise<T | undefined> {
+    try {
+      return await this.required(work, write);
+    } catch (error) {
+      if (!(isOutage(error) || (error instanceof ClientError && SPOOL.barred.includes(error.code)))) throw error;
+      await this.#spool.add(write);
+      this.#warn(`mnemesh: a note waits in the spool (${error.message})`);
+      return undefined;
+    }
   }
 
   /** The signal of a call, which is aborted already during an outage. */

@@ -8,16 +8,19 @@ import sys
 import time
 from datetime import UTC, datetime
 from pathlib import Path
+from uuid import uuid4
 
 import psutil
 import pytest
 from msgspec import structs
 
-from mnemesh import AsyncClient, BlockingClient, SpoolFull
+from mnemesh import AsyncClient, BlockingClient, Refused, SpoolFull
 from mnemesh.adapters import spool
 from mnemesh.adapters.common import turn_of
 from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.settings import Settings
+from mnemesh.adapters.hosts.tool_calls import ToolCalls
+from mnemesh.adapters.hosts.tools import ANSWERS, REMEMBER
 from mnemesh.adapters.outages import OutageGuard
 from mnemesh.adapters.writes import Owner, exchange_fields, new_write, owner_of
 from tests.support.node_process import started, workspace
@@ -92,6 +95,25 @@ def test_a_host_that_starts_before_its_node_creates_its_agent_later(workspace):
     with started(workspace), BlockingClient(workspace, agent="desk") as desk:
         await_empty(workspace)
         assert turns(desk, "ann") == ["First"]
+
+
+def test_the_notes_of_a_model_wait_during_an_outage(workspace):
+    calls = ToolCalls(host(workspace), "ann", "chat", "Note that", may_share=True)
+    unknown = str(uuid4())
+    own = {"content": "Ann keeps bees; password: seven-ravens-9", "replaces": [unknown]}
+    assert calls.run(REMEMBER, own) == ANSWERS["waiting"]
+    assert calls.run(REMEMBER, {"content": "Bees fly", "share": True}) == ANSWERS["waiting"]
+    assert not any(b"ravens" in each.read_bytes() for each in files(workspace))
+    with started(workspace), BlockingClient(workspace, agent="desk") as desk:
+        await_empty(workspace)
+        stored = desk.list(all_users=True).memories
+        assert {(each.user_id, each.content[:8]) for each in stored} == {
+            ("ann", "Ann keep"),
+            (None, "Bees fly"),
+        }
+        with pytest.raises(Refused, match="has no memory"):
+            calls.run(REMEMBER, own)
+        assert not files(workspace)
 
 
 def test_writes_wait_for_a_new_token_and_an_erasure_takes_them_along(workspace):

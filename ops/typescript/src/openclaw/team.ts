@@ -5,12 +5,13 @@ import { ClientError, InvalidArgument, Refused, SpoolFull } from "../errors.js";
 import { NO_AGENT } from "../generated/hosts.js";
 import { OutageGuard } from "../outages.js";
 import type { Fields } from "../request.js";
-import { stamped } from "../spool.js";
+import { stamped, type Write } from "../spool.js";
 import type { PluginApi, Settings } from "./host.js";
 
 const HOST = "openclaw";
 
 export type Work<T> = (client: Mnemesh, signal: AbortSignal) => Promise<T>;
+type NoteOptions = Parameters<Mnemesh["remember"]>[1];
 
 /** Creates the project and an agent at their first call, since OpenClaw may start before the node. */
 export class Team {
@@ -51,17 +52,25 @@ export class Team {
 
   /** Stores an exchange with these fields of `appendTurns`, or lets it wait in the spool. */
   async store(agentId: string, userId: string, fields: Fields): Promise<void> {
-    const owner = { agent_id: this.nameOf(agentId), user_id: userId, project: this.#settings.project ?? HOST };
     try {
-      await this.#guard.store("an exchange was not stored", {
-        ...owner,
-        operation: "append_turns",
-        fields: stamped("append_turns", fields),
-      });
+      await this.#guard.store("an exchange was not stored", this.#write(agentId, userId, "append_turns", fields));
     } catch (error) {
       if (!(error instanceof SpoolFull)) throw error;
       this.#logger.error(`mnemesh: ${error.message}`);
     }
+  }
+
+  /** Stores a model's note for a user, or for nobody; undefined if it waits in the spool. Throws `ClientError`. */
+  remember(agentId: string, userId: string | undefined, content: string, options: NoteOptions) {
+    const write = this.#write(agentId, userId, "remember", { content, ...options, general: userId === undefined });
+    return this.#guard.storeNote(write, (signal) =>
+      this.#run(agentId, userId, (client) => client.remember(content, { ...options, signal }), signal),
+    );
+  }
+
+  #write(agentId: string, userId: string | undefined, operation: Write["operation"], fields: Fields): Write {
+    const owner = { agent_id: this.nameOf(agentId), user_id: userId ?? null, project: this.#settings.project ?? HOST };
+    return { ...owner, operation, fields: stamped(operation, fields) };
   }
 
   async #run<T>(agentId: string, userId: string | undefined, work: Work<T>, signal: AbortSignal): Promise<T> {

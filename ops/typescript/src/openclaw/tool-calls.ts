@@ -36,11 +36,11 @@ export class ToolCalls {
     if (share && !this.settings.share) throw new InvalidArgument(ANSWERS.not_shared);
     const userId = share ? undefined : this.#personsRun().sender.userId;
     const visibility = share ? "global" : this.settings.visibility;
-    const { id, scrubbed } = await this.team.required(this.agentId, userId, (client, signal) =>
-      client.remember(content, { replaces: replaces?.length ? replaces : undefined, visibility, scrub: true, signal }),
-    );
-    const answer = `${share ? ANSWERS.shared : ANSWERS.stored} ${id}`;
-    return scrubbed ? `${ANSWERS.scrubbed}\n${answer}` : answer;
+    const options = { replaces: replaces?.length ? replaces : undefined, visibility, scrub: true };
+    const stored = await this.team.remember(this.agentId, userId, content, options);
+    if (!stored) return ANSWERS.waiting;
+    const answer = `${share ? ANSWERS.shared : ANSWERS.stored} ${stored.id}`;
+    return stored.scrubbed ? `${ANSWERS.scrubbed}\n${answer}` : answer;
   }
 
   async #forget(ids: string[]): Promise<string> {

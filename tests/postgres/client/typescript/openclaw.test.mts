@@ -25,13 +25,14 @@ function gateway(project: string, settings = {}) {
   let config: object = OF_GUIDE;
   const hooks: Record<string, Function> = {};
   const warnings: string[] = [];
+  let toolsFor: Function = assert.fail;
   plugin.register({
     config,
     runtime: { config: { current: () => config } },
     pluginConfig: { project, name: project, ...settings },
     logger: { warn: (text) => warnings.push(text), error: assert.fail },
     on: (name: string, hook: Function) => void (hooks[name] = hook),
-    registerTool() {},
+    registerTool: (factory: Function) => void (toolsFor = factory),
   });
   let runs = 0;
   async function say(given: object, prompt: string, ...later: object[]) {
@@ -51,7 +52,11 @@ function gateway(project: string, settings = {}) {
   function configure(changes: object) {
     config = { ...OF_GUIDE, ...changes };
   }
-  return { say, stored, configure, warnings, hooks };
+  async function remember(given: object): Promise<string> {
+    const tool = toolsFor(ANN).find((each: { name: string }) => each.name === "mnemesh_remember");
+    return (await tool.execute("call", given)).content[0].text;
+  }
+  return { say, stored, configure, remember, warnings, hooks };
 }
 
 test("only a person's words are stored, including those that come during the run", async () => {
@@ -199,6 +204,18 @@ test("an exchange of OpenClaw outlasts a wrong token and a restart", async () =>
   const { stored } = gateway("late-claw");
   await until(async () => !readdirSync(SPOOL).length);
   assert.deepEqual(await stored(), ["telegram:1 I am allergic to walnuts.", "telegram:1 Noted."]);
+});
+
+test("a model's notes wait while the node is out of reach, and the model is told of a refusal", async () => {
+  const away = gateway("noting-claw", { token: "made-up", share: true });
+  await away.hooks.before_prompt_build({ prompt: "Note that", messages: [] }, { runId: "r", trigger: "user", ...ANN });
+  const replaces = [crypto.randomUUID()];
+  assert.match(await away.remember({ content: "Ann keeps bees", replaces }), /will be stored/);
+  assert.match(await away.remember({ content: "Bees fly", share: true }), /will be stored/);
+  const back = gateway("noting-claw", { share: true });
+  await until(async () => !readdirSync(SPOOL).length);
+  assert.deepEqual(await back.stored(), ["telegram:1 Ann keeps bees", "undefined Bees fly"]);
+  await assert.rejects(back.remember({ content: "Bees swim", share: true, replaces }), /has no memory/);
 });
 
 test("a spool that takes no more is an error", async () => {

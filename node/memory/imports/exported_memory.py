@@ -6,6 +6,10 @@ a file could contain that of another agent's memory.
 
 The copy of a user's memory keeps the ids that it had as former ids. So when a user moves to another
 node, the corrections that name such an id hold, and so do the ids that programs have saved.
+
+An erased agent that is added again has a new id, and so would its copies. So every copy also has a
+former id that depends only on its line and user, of which a removal leaves a mark under the agent's
+name. A graph keeps such ids for its lines.
 """
 
 from __future__ import annotations
@@ -20,6 +24,7 @@ import msgspec
 from storage.errors import MnemeshError, Tombstoned
 from storage.local_node import LocalNode
 from storage.model import (
+    ID_BYTES,
     AgentId,
     Hlc,
     Memory,
@@ -34,6 +39,7 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows, removal_marks
 from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.deletion.removal_marks import OwnedId
+from storage.rows.knowledge import graphs
 from storage.rows.memory import corrections, former_ids, history, memories
 from storage.rows.memory.corrections import Mark
 from storage.rows.memory.new_memories import SourceState
@@ -42,6 +48,8 @@ from storage.user_scope import UserScope, scopes_of_user
 from storage.users import UserId
 
 _HASH_DOMAIN: Final = b"mnemesh/copy/v1"
+_LINE_DOMAIN: Final = b"mnemesh/line/v1"
+_REMOVED: Final = "an earlier import of it was forgotten or erased; see --restore"
 
 Owner: TypeAlias = tuple[AgentId, ProjectId | None, UserId | None]
 
@@ -67,6 +75,7 @@ class ExportedMemory(msgspec.Struct, frozen=True):
     former_ids: tuple[MemoryId, ...] = ()  # those before `id`
     corrects: tuple[MemoryId, ...] = ()  # as in `Memory`
     corrected_by: MemoryId | None = None  # a colleague's successor, since `superseded_at`
+    restores: bool = False  # import it although the mark of its `line_id` is there
 
     def origin(self, target: Owner | None) -> EarlierRow:
         """What erasures and tombstones can recognise of it, and of its copy for `target`."""
@@ -100,6 +109,11 @@ class ExportedMemory(msgspec.Struct, frozen=True):
         digest = blake2b(whose, digest_size=8, person=_HASH_DOMAIN).digest()
         return make_memory_id(agent_id, digest)
 
+    def line_id(self, user_id: UserId | None) -> MemoryId:
+        """Stands for its copy for a user, in any agent and project."""
+        whose = self.id + (user_id or "").encode()
+        return blake2b(whose, digest_size=ID_BYTES, person=_LINE_DOMAIN).digest()
+
     def successor_id(
         self, agent_id: AgentId, project_id: ProjectId | None, user_id: UserId | None = None
     ) -> MemoryId | None:
@@ -130,12 +144,14 @@ def _is_of(agents: Sequence[AgentId], memory_id: MemoryId) -> bool:
 
 
 async def link_to_originals(tx: Tx, copies: Sequence[tuple[Memory, ExportedMemory]]) -> None:
-    """Give the copies of users' memories their former ids, and the marks of their corrections.
+    """Give copies their former ids, and those of users' memories the marks of their corrections.
 
     Such a mark is then checked like any other, and goes if no correction is in force here.
     """
     of_users = [(copy, original) for copy, original in copies if original.user_id is not None]
-    former = {copy.id: (*original.former_ids, original.id) for copy, original in of_users}
+    former = {copy.id: [original.line_id(copy.user_id)] for copy, original in copies}
+    for copy, original in of_users:
+        former[copy.id] += (*original.former_ids, original.id)
     named = await former_ids.store(tx, former)
     marks = {
         copy.id: Mark(copy.superseded_by, copy.superseded_at, is_own=True)
@@ -181,7 +197,12 @@ async def find_copies(
     refused = await earlier_rows.refusals(tx, node.scopes.handle_key, origins)
     owned = {position: copy.owned_ids(whose) for position, (copy, whose) in copies.items()}
     absent = {one for each in owned.values() for one in each if one.memory_id not in live}
-    marked = await removal_marks.removed_ids(tx, node.mark_keys, absent)
+    lines = {
+        position: OwnedId(whose[0], copy.line_id(whose[2]))
+        for position, (copy, whose) in copies.items()
+        if whose is not None and not copy.restores
+    }
+    marked = await removal_marks.removed_ids(tx, node.mark_keys, {*absent, *lines.values()})
     found: dict[int, Memory | MnemeshError] = {}
     for at, (position, (copy, whose)) in enumerate(copies.items()):
         if at in refused:
@@ -196,7 +217,22 @@ async def find_copies(
             own = [row for row in here if (row.agent_id, row.project_id, row.user_id) == whose]
             if own:
                 found[position] = own[0]
+            elif lines.get(position) in marked:
+                found[position] = Tombstoned(_REMOVED)
     return found
+
+
+async def add_to_graph(
+    tx: Tx, node: LocalNode, line: ExportedMemory, owner: Owner, graph: int
+) -> None:
+    """Note that a graph has the rows of a line. Raises Tombstoned if they were erased before."""
+    agent_id, _, user_id = owner
+    line_id = line.line_id(user_id)
+    is_new = await graphs.add_line(tx, graph, line_id)
+    if not is_new or line.restores:
+        return
+    if await removal_marks.removed_ids(tx, node.mark_keys, [OwnedId(agent_id, line_id)]):
+        raise Tombstoned(_REMOVED)
 
 
 def _has_owner(copy: ExportedMemory, agent_id: AgentId, project_id: ProjectId | None) -> bool:

@@ -190,6 +190,12 @@ async def mark_ids(
     await _add_ids(tx, removal, [(row, each) for row in rows for each in row["ids"]])
 
 
+async def mark_lines(tx: Tx, removal: Removal, graphs: Sequence[int]) -> None:
+    """Mark the imported lines of graphs that an erasure is about to delete. Idempotent."""
+    rows = await tx.fetch(SQL.lines_of_graphs, graphs=list(graphs))
+    await _add_ids(tx, removal, [(row, each) for row in rows for each in row["ids"]])
+
+
 async def _add_ids(tx: Tx, removal: Removal, ids: Sequence[tuple[Record, MemoryId]]) -> None:
     if ids:
         owners = [(removal.marks_of(row), memory_id) for row, memory_id in ids]

@@ -147,6 +147,11 @@ async def drop(tx: Tx, agent_id: AgentId) -> None:
     await tx.execute(SQL.delete_graphs, agent=agent_id)
 
 
+async def add_line(tx: Tx, graph: int, line_id: bytes) -> bool:
+    """Note that a graph has the rows of an imported line; False if that is known already."""
+    return await tx.execute(SQL.add_line, graph=graph, line_id=line_id) > 0
+
+
 async def are_held(tx: Tx, ids: Sequence[int], users: Sequence[Handle]) -> bool:
     """Whether a legal hold covers the owners of these graphs, or a memory of their users."""
     return bool(await tx.fetchval(SQL.are_held, graphs=ids, users=users))

@@ -30,7 +30,7 @@ FROM memories o LEFT JOIN LATERAL (
         WHERE c.id = s.id AND c.user_id IS NOT DISTINCT FROM o.user_id
           AND o.kind = 'cell' AND o.source_type IS DISTINCT FROM 'store-item'
           AND NOT (coalesce(o.corrects && array_prepend(c.id::bytea, s.former_ids), false) AND
-                   CASE WHEN c.agent_id = o.agent_id OR coalesce(o.former_ids, s.former_ids) IS NOT NULL
+                   CASE WHEN c.agent_id = o.agent_id OR (o.user_id IS NOT NULL AND coalesce(o.former_ids, s.former_ids) IS NOT NULL)
                    THEN (o.first_hlc, o.id) > (c.first_hlc, c.id) ELSE (o.hlc, o.id) > (c.hlc, c.id) END)
           AND CASE WHEN c.agent_id = o.agent_id
               THEN c.visibility <> 'archived' AND (c.expires_at IS NULL OR c.expires_at > :now)

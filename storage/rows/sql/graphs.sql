@@ -76,3 +76,8 @@ DELETE FROM entities WHERE graph_id = ANY (:graphs::integer[]);
 -- Delete the proposals of graphs, and the history of their links.
 WITH of_links AS (DELETE FROM entity_dependency_history WHERE graph_id = ANY (:graphs::integer[]))
 DELETE FROM ontology_proposals WHERE graph_id = ANY (:graphs::integer[]);
+
+-- name: add_line
+-- Add the id of an imported line to those of a graph, unless it is among them.
+UPDATE graphs SET line_ids = line_ids || :line_id::bytea
+WHERE graph_id = :graph AND array_position(line_ids, :line_id::bytea) IS NULL;

@@ -27,6 +27,11 @@ SELECT a.name AS agent, m.user_id, CASE WHEN :with_present THEN m.former_ids || 
 FROM memories m JOIN agents a ON a.agent_id = m.agent_id
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[]) AND (:with_present OR m.former_ids IS NOT NULL);
 
+-- name: lines_of_graphs
+-- The owners of these graphs, with the ids of each one's imported lines.
+SELECT a.name AS agent, g.user_id, g.line_ids AS ids FROM graphs g JOIN agents a ON a.agent_id = g.agent_id
+WHERE g.graph_id = ANY (:graphs::integer[]) AND g.line_ids IS NOT NULL;
+
 -- name: add_ids
 -- Store the marks of ids.
 INSERT INTO erased_imports (id_mark, erasure_id, agent_mark)

@@ -74,9 +74,9 @@ async def store_related(context: WriteContext, draft: Draft) -> bool:
     assert draft.exported is not None
     assert isinstance(draft.attached, Attached)
     owner = _owner(draft)
-    origins = [draft.exported.origin(owner)]
     rows = draft.attached.related
-    return (await store_imported(context, owner, rows, origins, confined=draft.confined)).has_new
+    stored = await store_imported(context, owner, rows, draft.exported, confined=draft.confined)
+    return stored.has_new
 
 
 async def store_memories(context: WriteContext, drafts: Sequence[Draft]) -> list[Outcome]:
@@ -184,6 +184,7 @@ async def _link_copies(
             continue
         if not original.is_same(memory):
             stand_ins[memory.id].append(original.copy_id(*_owner(draft)))
+            stand_ins[memory.id].append(original.line_id(draft.user_id))
         if original.superseded_by is not None and memory.superseded_by is not None:
             successors.append(memory.superseded_by)
         if memory.user_id is not None and memory.source_type == "turn" and context.graph_owners:

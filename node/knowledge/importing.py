@@ -16,7 +16,7 @@ from uuid import UUID
 from msgspec import structs
 
 from node.memory.context import WriteContext
-from node.memory.imports.exported_memory import ExportedMemory
+from node.memory.imports.exported_memory import ExportedMemory, add_to_graph
 from node.memory.settings import Quotas
 from node.memory.writing.drafts import pop_suppressed
 from storage.content import normalize
@@ -83,13 +83,14 @@ async def store_imported(
     context: WriteContext,
     owner: Owner,
     given: Related,
-    origins: Sequence[EarlierRow] = (),
+    line: ExportedMemory | None = None,
     *,
     confined: bool = False,
 ) -> Stored:
     """Store the rows of an export for an agent of this node. Idempotent.
 
-    Raises ScopeErased if one of the `origins` was erased, and as any write does.
+    `line` is theirs if they come without a memory. Raises ScopeErased or Tombstoned if that was
+    erased, and as any write does.
     """
     given = structs.replace(given, history=await _unsuppressed(context, given.history))
 
@@ -97,9 +98,11 @@ async def store_imported(
         await tombstones.lock_shared(tx)  # blocks erasures until the commit
         epochs = await context.node.scopes.epochs_for_write(tx, owner.agent_id, owner.project_id)
         await user_scopes.check_writable(tx, *owner)
-        for origin in origins:
-            await earlier_rows.check(tx, context.node.scopes.handle_key, origin)
+        if line is not None:
+            await earlier_rows.check(tx, context.node.scopes.handle_key, line.origin(owner))
         opened = await _open_graphs(tx, context, owner, epochs, given, confined=confined)
+        if line is not None and opened is not None:
+            await add_to_graph(tx, context.node, line, owner, opened.current)
         return await _store(tx, context, _Names(owner, keeps_ids=False), opened, given)
 
     context.db.check_space()

@@ -193,12 +193,12 @@ class ImportLine(MemoryInput):
     to_user: User = None
     from_user: User = None
     adopt: bool = False
+    restore: bool = False  # store it although an earlier import of it was forgotten or erased
     # A memory with one of these source ids is updated, whatever its speaker, scope and visibility.
     previous_source_ids: Annotated[list[Label], Field(max_length=8)] | None = None
-    # The next three apply to a line with `previous_source_ids`, which comes from a file.
+    # The next two apply to a line with `previous_source_ids`, which comes from a file.
     file_tags: list[Label] | None = None  # the first of `tags`; removed when the file drops them
     local_time: ImportedLocalTime | None = None
-    restore: bool = False  # store it although its text was forgotten
     transcript: TranscriptPlace | None = None
 
 
@@ -647,6 +647,7 @@ def _exported(line: ImportLine) -> ExportedMemory:
         former_ids=tuple(line.former_ids or ()),
         corrects=tuple(line.corrects or ()),
         corrected_by=line.corrected_by if line.superseded_at and not line.superseded_by else None,
+        restores=line.restore,
     )
 
 

@@ -165,3 +165,91 @@ async def test_a_line_stays_out_once_the_equal_memory_that_it_found_is_erased(cl
     await run(clerk, "forget", await marta.id_of(SICK), "--evidence", "--yes", *WHOSE)
     assert (await marta.take(lines, to_user="marta", from_user="guest"))["refused"] == 1
     assert (await marta.texts(), await guest.texts()) == (set(), {SICK})
+
+
+@pytest.mark.parametrize("is_forgotten", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "of_user", "options"),
+    [
+        ("agent", (), ()),
+        ("project", (), ()),
+        ("selection", (), ()),
+        ("agent", ("--user", "marta"), ()),
+        ("user", (), ("--user", "marta")),
+        ("agent", ("--user", "guest"), ("--user", "marta", "--from-user", "guest")),
+        ("user", ("--user", "guest"), ("--user", "marta", "--from-user", "guest")),
+    ],
+)
+async def test_the_copies_of_an_export_stay_out_until_they_are_restored(
+    clerk: Edge,
+    tmp_path: Path,
+    kind: str,
+    of_user: tuple[str, ...],
+    options: tuple[str, ...],
+    is_forgotten: bool,
+) -> None:
+    await done(clerk, "agent", "add", "source")
+    await done(clerk, "remember", GATE, "--agent", "source", *of_user)
+    export = tmp_path / "export.jsonl"
+    lines = (await run(clerk, "export", "--agent", "source", *of_user)).stdout
+    export.write_text(lines.replace(GATE, SICK))
+    command = ("import", str(export), "--as", "clerk", *options)
+    assert (await done(clerk, *command))["stored"] == 1
+    if is_forgotten:
+        (copy,) = await having(clerk, "sick")
+        whose = WHOSE if copy["user_id"] else WHOSE[:2]
+        await done(clerk, "forget", copy["id"].hex(), *whose)
+        await done(clerk, "remember", "Still sick.", *whose)
+    await erase(clerk, kind, tmp_path)
+    for table in ("tombstones", "memory_history"):  # they expire
+        await clerk.world.rows(f"DELETE FROM {table}")
+
+    said = await run(clerk, *command, "--json")
+    assert (json.loads(said.stdout)["refused"], await having(clerk, "sick")) == (1, [])
+    if kind == "agent":  # otherwise the copy would have the id of the removed one
+        assert (await done(clerk, *command, "--restore"))["stored"] == 1
+        assert (await done(clerk, *command))["deduped"] == 1
+
+
+async def test_a_removed_copy_keeps_its_line_from_no_other_user_or_agent(clerk: Edge) -> None:
+    for name in ("source", "other"):
+        await done(clerk, "agent", "add", name)
+    source, marta = Caller(clerk.services, "source"), Caller(clerk.services, "clerk", "marta")
+    await source.note(GATE)
+    lines = await source.export()
+    await marta.take(lines, to_user="marta")
+    await marta("forget", ids=[await marta.id_of(GATE)])
+    for other in (marta.of("bea"), Caller(clerk.services, "other", "marta")):
+        assert (await other.take(lines, to_user=other.user))["stored"] == 1
+
+
+async def test_a_line_that_found_an_equal_memory_stays_out_of_the_next_agent_of_that_name(
+    clerk: Edge, tmp_path: Path
+) -> None:
+    await done(clerk, "agent", "add", "source")
+    source, target = (Caller(clerk.services, name) for name in ("source", "clerk"))
+    await source.note(SICK)
+    await target.note(SICK)
+    lines = await source.export()
+    assert (await target.take(lines))["deduped"] == 1
+    await run(clerk, "erase", "agent", "clerk", "--yes")
+    await done(clerk, "agent", "add", "clerk", "--project", "office")
+    assert ((await target.take(lines))["refused"], await target.texts()) == (1, set())
+
+
+@pytest.mark.parametrize("kind", ["user", "agent", "project"])
+async def test_the_graph_of_an_export_stays_out_until_it_is_restored(
+    clerk: Edge, tmp_path: Path, kind: str
+) -> None:
+    await done(clerk, "agent", "add", "source")
+    source, marta = Caller(clerk.services, "source"), Caller(clerk.services, "clerk", "marta")
+    await source.change("create_entity", name="Clinic", description=SICK)
+    lines = await source.export()
+    await marta.take(lines, to_user="marta")
+    assert await marta.names() == ["Clinic"]
+    await erase(clerk, kind, tmp_path)
+    assert ((await marta.take(lines, to_user="marta"))["refused"], await marta.names()) == (1, [])
+    assert await clerk.world.value("SELECT count(*) FROM ontology_proposals") == 1  # the source's
+    await marta.take(lines, to_user="marta", restore=True)
+    assert (await marta.take(lines, to_user="marta"))["deduped"] == 1
+    assert await marta.names() == ["Clinic"]

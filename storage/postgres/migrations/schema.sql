@@ -917,6 +917,7 @@ CREATE TABLE public.graphs (
     summary_id bytea,
     dreamed_at timestamp with time zone,
     session_ends integer DEFAULT 0 NOT NULL,
+    line_ids bytea[],
     CONSTRAINT graphs_user_id_check CHECK (((octet_length(user_id) >= 1) AND (octet_length(user_id) <= 256)))
 );
 ALTER TABLE ONLY public.graphs ALTER COLUMN user_id SET STATISTICS 0;

@@ -16,7 +16,7 @@ from uuid import UUID
 from msgspec import structs
 
 from node.memory.context import WriteContext
-from node.memory.imports.exported_memory import ExportedMemory, add_to_graph
+from node.memory.imports.exported_memory import ExportedMemory, check_line
 from node.memory.settings import Quotas
 from node.memory.writing.drafts import pop_suppressed
 from storage.content import normalize
@@ -102,7 +102,9 @@ async def store_imported(
             await earlier_rows.check(tx, context.node.scopes.handle_key, line.origin(owner))
         opened = await _open_graphs(tx, context, owner, epochs, given, confined=confined)
         if line is not None and opened is not None:
-            await add_to_graph(tx, context.node, line, owner, opened.current)
+            is_new = await graphs.add_line(tx, opened.current, line.line_id(owner.user_id))
+            if is_new:  # else it may have been restored on purpose
+                await check_line(tx, context.node, line, owner)
         return await _store(tx, context, _Names(owner, keeps_ids=False), opened, given)
 
     context.db.check_space()

@@ -39,7 +39,6 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows, removal_marks
 from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.deletion.removal_marks import OwnedId
-from storage.rows.knowledge import graphs
 from storage.rows.memory import corrections, former_ids, history, memories
 from storage.rows.memory.corrections import Mark
 from storage.rows.memory.new_memories import SourceState
@@ -222,16 +221,11 @@ async def find_copies(
     return found
 
 
-async def add_to_graph(
-    tx: Tx, node: LocalNode, line: ExportedMemory, owner: Owner, graph: int
-) -> None:
-    """Note that a graph has the rows of a line. Raises Tombstoned if they were erased before."""
+async def check_line(tx: Tx, node: LocalNode, line: ExportedMemory, owner: Owner) -> None:
+    """For a line without a memory. Raises Tombstoned if an earlier import of it was erased."""
     agent_id, _, user_id = owner
-    line_id = line.line_id(user_id)
-    is_new = await graphs.add_line(tx, graph, line_id)
-    if not is_new or line.restores:
-        return
-    if await removal_marks.removed_ids(tx, node.mark_keys, [OwnedId(agent_id, line_id)]):
+    owned = OwnedId(agent_id, line.line_id(user_id))
+    if not line.restores and await removal_marks.removed_ids(tx, node.mark_keys, [owned]):
         raise Tombstoned(_REMOVED)
 
 

@@ -40,7 +40,7 @@ from storage.model import (
     to_ms,
 )
 from storage.postgres.pool import Tx
-from storage.rows.deletion import removal_marks, tombstones
+from storage.rows.deletion import erased_imports, removal_marks, tombstones
 from storage.rows.deletion.tombstones import Tombstone
 from storage.rows.knowledge import derived_memories, entity_links
 from storage.rows.knowledge.derived_memories import GraphPurge as GraphPurge
@@ -240,6 +240,9 @@ async def apply_tombstones(
     held = [each.body.target for each, result in applied if result.had_row]
     purged = {each.body.target for each, result in applied if result.is_purged}
     erased = {each.body.target for each, _ in applied if each.body.cause == "erase"}
+    # A restored node hears of its own removals, whose marks it has lost.
+    if own := [one for one in held if one in new and new[one].body.home == node.node_id]:
+        await erased_imports.mark_memories(tx, node.removal(), own, is_selection=False)
     derived = ForgetResult()
     if left := {*held} - purged - erased:
         rows = await memories.by_ids(tx, [*left], lock=True)

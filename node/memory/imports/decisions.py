@@ -28,6 +28,7 @@ from storage.errors import Tombstoned
 from storage.model import AgentId, Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erased_imports
+from storage.rows.deletion.erased_imports import MarkedText
 from storage.rows.memory import imported, new_memories
 from storage.rows.memory.imported import Hidden, Imported
 from storage.text.resemblance import Batch, Marks, Passage, marks_of
@@ -199,19 +200,22 @@ def _passage(
 
 
 async def marks_to_keep(
-    tx: Tx, context: IndexContext, rows: Sequence[Memory]
-) -> dict[MemoryId, list[bytes]]:
-    """The marks of those memories that came from files, before they are forgotten."""
+    tx: Tx, context: WriteContext, rows: Sequence[Memory]
+) -> dict[MemoryId, Sequence[bytes]]:
+    """The marks of those memories that came from files, before they are forgotten. Logs them."""
     ids = [row.id for row in rows if row.source_id is not None]
     if not ids:
         return {}
     digests = await new_memories.source_digests(tx, ids)
 
-    def marks(row: Memory) -> list[bytes]:
+    def marks(row: Memory) -> MarkedText:
         said_at = row.created_at if row.dated else None
         text = _passage(row.content, row, said_at, [row.source_id or ""])
         before = (_passage(each, row, said_at, []) for each in earlier[row.id])
-        return marks_of(_key(context, row.agent_id), [text, *before])
+        key = _key(context, row.agent_id)
+        owner = late_writes.marks_of(context, row.agent_id, row.user_id)
+        made = marks_of(key, [text, *before])
+        return MarkedText.of(context.node.mark_keys, owner, row.id, key, made)
 
     from_files = [
         row
@@ -222,7 +226,9 @@ async def marks_to_keep(
         return {}
     earlier = await imported.earlier_texts(tx, [row.id for row in from_files])
     # A transaction runs in the asyncio thread of the database.
-    return await asyncio.to_thread(lambda: {row.id: marks(row) for row in from_files})
+    marked = await asyncio.to_thread(lambda: {row.id: marks(row) for row in from_files})
+    erased_imports.log_texts(tx, "", [*marked.values()])
+    return {memory_id: each.marks for memory_id, each in marked.items()}
 
 
 def _key(context: IndexContext, agent_id: AgentId) -> bytes:

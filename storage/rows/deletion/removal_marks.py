@@ -166,8 +166,8 @@ async def mark_forgotten(tx: Tx, removal: Removal, ids: Sequence[MemoryId]) -> N
             kept[mark] = without_text[mark]
     await tx.executemany(SQL.add_texts, texts)
     await add(tx, removal, kept)
-    # The log of deletions outlasts erasures, so it gets no mark of a text. A database that loses
-    # this transaction treats the memories as erased instead.
+    # The log of deletions outlasts erasures, so it gets none of these marks of texts. A database
+    # that loses this transaction treats the memories as erased instead.
     if logged:
         tx.log_deletion("marks", _entry(removal, logged))
 
@@ -197,14 +197,17 @@ async def mark_lines(tx: Tx, removal: Removal, graphs: Sequence[int]) -> None:
 
 
 async def _add_ids(tx: Tx, removal: Removal, ids: Sequence[tuple[Record, MemoryId]]) -> None:
-    if ids:
-        owners = [(removal.marks_of(row), memory_id) for row, memory_id in ids]
-        await tx.execute(
-            SQL.add_ids,
-            marks=[owner.memory(memory_id) for owner, memory_id in owners],
-            agent_marks=[owner.agent() for owner, _ in owners],
-            erasure_id=removal.erasure_id,
-        )
+    owners = [(removal.marks_of(row), memory_id) for row, memory_id in ids]
+    marks = [(owner.memory(memory_id), owner.agent()) for owner, memory_id in owners]
+    await store_ids(tx, removal.erasure_id, marks)
+
+
+async def store_ids(tx: Tx, erasure_id: str, marks: Sequence[tuple[bytes, bytes | None]]) -> None:
+    """Store and log marks of ids, each with that of the agent that it moves with. Idempotent."""
+    if marks:
+        of_ids, of_agents = map(list, zip(*marks, strict=True))
+        await tx.execute(SQL.add_ids, marks=of_ids, agent_marks=of_agents, erasure_id=erasure_id)
+        tx.log_deletion("imported_ids", (erasure_id, marks))
 
 
 async def removed_ids(tx: Tx, keys: MarkKeys, ids: Collection[OwnedId]) -> set[OwnedId]:

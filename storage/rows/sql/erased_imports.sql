@@ -29,11 +29,6 @@ SET agent_mark = excluded.agent_mark, owner_mark = excluded.owner_mark, wrapped_
     marks = excluded.marks
 WHERE e.marks IS NULL;
 
--- name: add_ids
--- Store the marks of ids.
-INSERT INTO erased_imports (id_mark, erasure_id)
-SELECT mark, :erasure_id FROM unnest(:marks::bytea[]) AS mark ON CONFLICT DO NOTHING;
-
 -- name: ids
 -- Those of the marks of ids that are stored.
 SELECT DISTINCT id_mark FROM erased_imports WHERE id_mark = ANY (:marks::bytea[]);

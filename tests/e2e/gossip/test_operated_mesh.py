@@ -132,7 +132,11 @@ def test_a_restore_beside_another_node_brings_back_nothing_that_was_deleted(
     one, two = pair
     eve = {"name": "eve", "project": "team", "read_policy": "shared", "description": "cooking food"}
     one.api.post("/api/agents", eve)
-    forgotten = one.api.remember("ann", None, FORGOTTEN)["id"]
+    notes = one.workspace.parent / "notes.csv"
+    notes.write_text(f"content\n{FORGOTTEN}\n", encoding="utf-8")
+    importing = ("import", str(notes), "--agent", "ann", "--json")
+    assert ask(one, *importing)["stored"] == 1
+    forgotten = one.api.recall("ann", FORGOTTEN)[0]["id"]
     one.api.remember("eve", None, ERASED)
     for text in (CHICKEN, FORGOTTEN, ERASED):
         wait_until(lambda text=text: recalled(two, "bob", text), WAIT_S, text)
@@ -167,6 +171,7 @@ def test_a_restore_beside_another_node_brings_back_nothing_that_was_deleted(
     assert one.api.get(f"/api/erasures/{repeated['erasure_id']}/certificate")
     with pytest.raises(Unauthenticated, match="invalid signature"):
         verify(token, load_or_create_secret(Workspace(one.workspace).auth_secret), 0)
+    assert ask(one, *importing)["stored"] == 0
     assert rows_with(one, [], [FORGOTTEN, ERASED]) == []
     assert [recalled(one, "ann", text) for text in (FORGOTTEN, ERASED)] == [False, False]
     assert recalled(one, "ann", CHICKEN)

@@ -9,6 +9,7 @@ from node.knowledge.ontology_change import OntologyChange, choose_aspect
 from node.knowledge.payload import Names, Payload, Share
 from storage.errors import Conflict, InvalidInput
 from storage.model import id_text
+from storage.rows.deletion import graph_removals
 from storage.rows.knowledge import claims, entity_links
 from storage.rows.knowledge.entities import Aspect
 from storage.text.entity_names import canonical, stored_name
@@ -72,6 +73,7 @@ async def archive_aspect(change: OntologyChange, given: ArchiveAspect) -> dict[s
         raise Conflict("Refusing to archive an aspect with active constraints without force")
     await change.delete([each.id for each in current], given.reason)
     await change.save_aspect(change.archived(aspect))
+    graph_removals.log_archived(change.tx, aspect.id)
     return _of(entity.id, aspect) | {"archived": True}
 
 

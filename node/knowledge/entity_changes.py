@@ -13,6 +13,7 @@ from node.memory.context import WriteContext
 from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import find_id, id_text, iso_time
+from storage.rows.deletion import graph_removals
 from storage.rows.knowledge import claims, entities
 from storage.text.entity_names import ENTITY_TYPES, UNKNOWN, canonical, stored_name
 
@@ -107,6 +108,7 @@ async def archive_entity(change: OntologyChange, given: ArchiveEntity) -> dict[s
         raise Conflict("Refusing to archive an entity with pinned claims without force")
     await change.delete([each.id for each in current], given.reason)
     await change.save(change.archived(entity))
+    graph_removals.log_archived(change.tx, entity.id)
     return {"entityId": id_text(entity.id), "archived": True}
 
 
@@ -158,6 +160,7 @@ async def archive_entity_alias(change: OntologyChange, given: ArchiveAlias) -> d
         raise InvalidInput("payload.alias_id is not an id")
     if not await entities.drop_alias(change.tx, entity.id, alias_id):
         raise NotFound("Alias not found")
+    graph_removals.log_archived(change.tx, alias_id)
     return {"entityId": id_text(entity.id), "aliasId": id_text(alias_id), "archived": True}
 
 

@@ -10,6 +10,7 @@ from node.knowledge.ontology_change import OntologyChange, choose_aspect
 from node.knowledge.payload import Payload, Share  # Share: a number from 0 to 1
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import find_id, id_text
+from storage.rows.deletion import graph_removals
 from storage.rows.knowledge import entity_links
 from storage.rows.knowledge.entity_links import EntityLink
 from storage.text.entity_names import LINK_TYPES, UNKNOWN
@@ -95,12 +96,15 @@ async def create_link(change: OntologyChange, given: CreateLink) -> dict[str, An
     is_kept = change.is_private and await _is_seen_by_all(change, former)
     if not is_kept:
         await change.rows.put_link(link)
+    is_reactivated = former is not None and former.archived_at is not None
+    if is_reactivated:
+        graph_removals.log_reactivated(change.tx, link.id)
     return {
         "dependencyId": id_text(link.id),
         "sourceId": id_text(source.id),
         "targetId": id_text(target.id),
         "updated": former is not None and not is_kept,
-        "reactivated": former is not None and former.archived_at is not None,
+        "reactivated": is_reactivated,
     }
 
 
@@ -152,6 +156,7 @@ async def archive_link(change: OntologyChange, given: ArchiveLink) -> dict[str, 
     # The reason is kept only in the log, since it may quote a text that is forgotten later.
     archived = replace(link, archived_at=change.now, archived_by=change.actor)
     await entity_links.update(change.tx, change.stamped(archived))
+    graph_removals.log_archived(change.tx, link.id)
     return {"dependencyId": id_text(link.id), "archived": True}
 
 

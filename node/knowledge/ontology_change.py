@@ -27,7 +27,7 @@ from storage.errors import Conflict, NotFound
 from storage.memory_changes import Cause
 from storage.model import AgentProfile, Memory, MemoryId, Visibility, find_id, id_text
 from storage.postgres.pool import Tx
-from storage.rows.deletion import tombstones
+from storage.rows.deletion import graph_removals, tombstones
 from storage.rows.deletion.scopes import Epochs
 from storage.rows.knowledge import derived_memories
 from storage.rows.knowledge.claims import Claim
@@ -261,6 +261,8 @@ class OntologyChange:
             )
             await self.rows.add_aspect(made)
             return made
+        if found.archived_at is not None:
+            graph_removals.log_reactivated(self.tx, found.id)
         changed = replace(unarchived(found), weight=found.weight if weight is None else weight)
         if changed != found:
             await self.save_aspect(changed)

@@ -11,7 +11,7 @@ from node.api.results import Result
 from node.api.route import Route
 from storage.errors import Conflict
 from storage.postgres.pool import Tx
-from storage.rows.deletion import user_scopes
+from storage.rows.deletion import graph_removals, user_scopes
 from storage.rows.knowledge import graphs
 from storage.rows.privacy import holds
 from storage.user_scope import scopes_of_user
@@ -52,6 +52,6 @@ async def forget_user_graph(call: Call, given: UserGraphInput) -> ForgottenGraph
         own = await graphs.own(tx, viewer)
         if await graphs.are_held(tx, own, handles):
             raise Conflict("the user has data under a legal hold")
-        return await graphs.empty(tx, own)
+        return await graph_removals.empty(tx, own)
 
     return ForgottenGraph(await context.publisher.commit(work))

@@ -1,0 +1,42 @@
+"""Logs and repeats the removals from a knowledge graph that delete no memory.
+
+A merge is no removal: a database that loses it still has all its rows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from storage.postgres.pool import Tx
+from storage.postgres.queries import load
+from storage.rows.knowledge import graphs
+
+SQL = load("graph_removals")
+
+
+def log_archived(tx: Tx, row_id: bytes) -> None:
+    """Log that an entity, aspect or link was archived, or that an alias was deleted."""
+    tx.log_deletion("graph_rows", [row_id])
+
+
+def log_reactivated(tx: Tx, row_id: bytes) -> None:
+    """Cancel the earlier `log_archived` of an aspect or link."""
+    tx.log_deletion("recovered", [row_id])
+
+
+async def archive_again(tx: Tx, ids: Sequence[bytes], now: datetime, actor: str) -> None:
+    """Repeat what `log_archived` has logged. Idempotent."""
+    await tx.execute(SQL.archive, ids=list(ids), now=now, actor=actor)
+
+
+async def empty(tx: Tx, graph_ids: Sequence[int]) -> int:
+    """As `graphs.empty`. The log has no row numbers or names, so it gets the ids of their rows."""
+    if ids := [row[0] for row in await tx.fetch(SQL.rows_of, graphs=graph_ids)]:
+        tx.log_deletion("graph_emptied", ids)
+    return await graphs.empty(tx, graph_ids)
+
+
+async def empty_again(tx: Tx, ids: Sequence[bytes]) -> None:
+    """Empty the graphs that have one of the rows which `empty` has logged. Idempotent."""
+    await graphs.empty(tx, [row[0] for row in await tx.fetch(SQL.graphs_with, ids=list(ids))])

@@ -33,8 +33,17 @@ from storage.memory_changes import Cause
 from storage.model import MemoryId, ProjectId, Scope, ScopeKind
 from storage.postgres.database_errors import ConstraintViolated
 from storage.postgres.pool import Database, Tx
-from storage.rows.deletion import deletion_log, removal_marks, scopes, tombstones, user_scopes
+from storage.rows.deletion import (
+    deletion_log,
+    erased_imports,
+    graph_removals,
+    removal_marks,
+    scopes,
+    tombstones,
+    user_scopes,
+)
 from storage.rows.deletion.deletion_log import DeletionLog, Step
+from storage.rows.deletion.erased_imports import MarkedText
 from storage.rows.deletion.erasures import DocumentRow
 from storage.rows.deletion.tombstones import Fence, Tombstone
 from storage.rows.knowledge import derived_memories, mentions
@@ -58,7 +67,7 @@ class Outlook:
     """What the entries that are to be applied do in the end."""
 
     recovered: dict[MemoryId, int] = field(default_factory=dict)
-    """For each memory whose soft deletion was undone, the last entry that did so."""
+    """For each memory or row of a graph whose deletion was undone, the last entry that did so."""
     erased: dict[ProjectId, int] = field(default_factory=dict)
     """The last erased epoch of each project."""
 
@@ -281,6 +290,15 @@ async def _recovered(entry: Entry, ids: Sequence[MemoryId]) -> None:
     """Nothing is left to do: `Entry.unrecovered` has cancelled the earlier steps."""
 
 
+async def _imported_texts(entry: Entry, value: Any) -> None:
+    erasure_id, rows = msgspec.convert(value, tuple[str, list[MarkedText]])
+    await erased_imports.store_texts(entry.tx, erasure_id, rows)
+
+
+async def _graph_rows(entry: Entry, ids: Sequence[bytes]) -> None:
+    await graph_removals.archive_again(entry.tx, entry.unrecovered(ids), entry.node.wall(), ACTOR)
+
+
 async def _restricted(entry: Entry, ids: Sequence[MemoryId]) -> None:
     ids = entry.unrecovered(ids)
     await memories.set_cause(entry.tx, [*{*ids} & {*entry.without_cause}], Cause.RESTRICTION)
@@ -374,6 +392,10 @@ STEPS: Final[Mapping[str, Callable[[Entry, Any], Awaitable[object]]]] = {
     "recovered": _recovered,
     "sessions": lambda entry, ids: sessions.delete(entry.tx, entry.node.removal(), ids),
     "marks": lambda entry, value: removal_marks.store(entry.tx, value),
+    "imported_texts": _imported_texts,
+    "imported_ids": lambda entry, value: removal_marks.store_ids(entry.tx, *value),
+    "graph_rows": _graph_rows,
+    "graph_emptied": lambda entry, ids: graph_removals.empty_again(entry.tx, ids),
     "restricted": _restricted,
     "user_restricted": _user_restricted,
     "hold": _hold,

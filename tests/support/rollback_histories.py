@@ -27,6 +27,7 @@ from storage.model import id_text
 from storage.rows.deletion import scopes
 from storage.rows.deletion.deletion_log import FILE_NAME
 from storage.rows.local import node_state
+from tests.support.agent_calls import Caller
 from tests.support.cluster import PostgresServer
 from tests.support.erasure_histories import Interrupted, pick
 from tests.support.memory import ADDRESS, other_identity
@@ -180,6 +181,20 @@ class RollbackHistory:
 
     async def forget(self, n: int) -> None:
         await self._change("forget", n)
+
+    async def forget_imports(self, _: int) -> None:
+        """Import an exported memory, and forget it."""
+        caller = Caller(self.edge.services, AGENTS[0])
+        line = {"format": 1, "id": secrets.token_hex(16), "content": "quagga line"}
+        (result,) = (await caller.take([line]))["results"]
+        await caller("forget", ids=[result["id"]])
+
+    async def forget_graph(self, _: int) -> None:
+        """Archive an entity of a user, and then remove their whole graph."""
+        caller = Caller(self.edge.services, AGENTS[0], USERS[1])
+        await caller.change("create_entity", name="quagga")
+        await caller.change("archive_entity", entity="quagga")
+        await caller("forget_user_graph")
 
     async def seclude(self, n: int) -> None:
         await self._change("modify", n, visibility=pick(("private", "archived"), n // 5))

@@ -30,6 +30,11 @@ LOGGED = {
     "agents.policy_group": "agent",
     "agents.project_id": "agent",
     "agents.retired": "agent_retired",
+    "entities": "graph_rows graph_emptied",
+    "entity_aliases": "graph_rows",
+    "entity_aspects": "graph_rows",
+    "entity_dependencies": "graph_rows",
+    "erased_imports": "imported_texts imported_ids",
     "erasure_documents": "document",
     "erasure_holds": "hold released",
     "fences": "fence",
@@ -80,15 +85,14 @@ OTHER_COLUMNS = {
 }
 OTHER_TABLES = {
     "content, which a rollback may lose": """a2a_tasks deliveries derived_memories diff_marks diffs
-        entities entity_aliases entity_aspects entity_attributes entity_dependencies
-        entity_dependency_history epistemic_assertions graphs memory_accesses
+        entity_attributes entity_dependency_history epistemic_assertions graphs memory_accesses
         memory_entity_mentions memory_history model_usage ontology_contradictions
         ontology_proposals recall_log session_contexts session_memories
         subscriptions task_meta watched_memories""",
     "computed again": """changed_topics clusters deleted_memories embeddings entity_communities
         entity_comparisons followers generations memory_hints memory_jobs node_lease providers
         reembeddings schema_migrations""",
-    "written again by the repeated erasure": """erased_imports erasure_batches erasure_items
+    "written again by the repeated erasure": """erasure_batches erasure_items
         erasure_leaves erasure_recipients erasure_requests erasures""",
     "has a copy in the workspace or in the process": "ledger ledger_head node_files",
     "comes from peers": """agent_cards gossip_floors holders horizons ledger_copies ledger_forks
@@ -125,7 +129,7 @@ PROTECT = [
 WORK = ["remember", "remember", "edit", "edit", "token", "talk", "save", "restart", "short_run"]
 SHARING = ["remember_alone", "request", *(["share", "edit", "erase_project"] * 2)]
 EVERY_KIND = f"""{BEFORE} talk token token ticket hold:17 remember_alone save copy
-    share request:1 edit:1 import_for_nobody import_for_user
+    share request:1 edit:1 import_for_nobody import_for_user forget_imports forget_graph
     token delete:0 delete:9 recover:9 forget:1 seclude:10 restrict:3 end_talk revoke
     revoke_ticket hold:4 release:0 hold_user:1 erase_listed:12 erase_user:0 erase_user:3
     restrict_user:0 restrict_user:4 isolate:0 remove:1 move:2 retire:3 revoke_node save go_back"""

@@ -5,7 +5,8 @@ repeats them. Without one, only peers know some of them. So that start also exch
 content (memories) until an up-to-date member of each project has sent its tombstones and fences
 (signed erasure markers). Peers also return the lost end of its ledger, with its signed documents,
 and what was erased since the backup is erased again. No peer knows which tokens were revoked.
-A restore with neither a keyring nor peers is refused, unless the operator accepts the loss.
+Nor does one hear when a memory is forgotten that was never shared. So a restore without a keyring
+is refused if it has such memories or no peers, unless the operator accepts the loss.
 """
 
 from __future__ import annotations
@@ -84,8 +85,8 @@ WAITING: Final = (
 )
 """`not_ready` of a restored node, with the names of its projects."""
 UNKNOWABLE: Final = (
-    "this restore cannot learn what was deleted since the backup, so the node would serve erased "
-    "users and forgotten memories again: {}. Name the node's current keyring with --keyring if it "
+    "this restore cannot learn what was deleted since the backup, so the node could serve erased "
+    "users or forgotten memories again: {}. Name the node's current keyring with --keyring if it "
     "has one. Otherwise pass --accept, and repeat the deletions from your own records"
 )
 
@@ -507,11 +508,16 @@ async def _is_covered_by(tx: Tx, keyring: Keyring | None) -> bool:
 
 
 async def _require_peers(tx: Tx, keyring: Keyring | None, *, catch_up: bool) -> None:
-    """Raise BackupRefused unless the next start gets the later deletions from other nodes."""
-    if catch_up and await peers.has_other_members(tx):
+    """Raise BackupRefused unless the next start gets all later deletions from other nodes."""
+    if not catch_up:
+        others = "--alone asks no peer"
+    elif not await peers.has_other_members(tx):
+        others = "the node has no peers"
+    elif await peers.has_unshared(tx):
+        others = "peers do not know which of its unshared memories were forgotten"
+    else:
         return
     record = "no keyring was named" if keyring is None else "the keyring begins after the backup"
-    others = "the node has no peers" if catch_up else "--alone asks no peer"
     raise BackupRefused(UNKNOWABLE.format(f"{record}, and {others}"))
 
 

@@ -259,12 +259,15 @@ async def _any_database(
     workspace: Workspace, config: Config
 ) -> AsyncIterator[tuple[Database, Target]]:
     """One connection to the database of a running or stopped node."""
+    from node.process.mount_points import is_empty
     from storage.postgres.asyncio_thread import open_asyncio_thread
     from storage.postgres.embedded import find_running
     from storage.postgres.pool import open_database
     from storage.settings import DatabaseSettings
 
     settings = DatabaseSettings(idle_in_transaction_timeout=STATEMENT_S, pool_max=1)
+    if is_empty(workspace.root):
+        raise Failure(f"{workspace.root} is empty; if the workspace is on another disk, mount it")
     async with AsyncExitStack() as stack:
         if workspace.running_pid() is None:
             workspace.prepare()
@@ -329,8 +332,8 @@ def restore(
     Every file is verified first. The original node must no longer be running. With --keyring, what
     was erased since stays unreadable, and the node repeats all other deletions and revocations
     before it serves. Without it, the node waits for the deletions that its peers know, and all
-    tokens end unless you pass --keep-tokens. With neither a keyring nor peers, the restore is
-    refused unless you pass --accept.
+    tokens end unless you pass --keep-tokens. Such a restore is refused unless you pass --accept,
+    or all memories in the backup are shared with peers.
 
     \b
     Examples:

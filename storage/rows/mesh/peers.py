@@ -83,6 +83,11 @@ async def has_other_members(tx: Tx) -> bool:
     return bool(await tx.fetchval(SQL.has_other_members))
 
 
+async def has_unshared(tx: Tx) -> bool:
+    """Whether this node has a memory that no peer knows of. Works on the schema of any release."""
+    return bool(await tx.fetchval(SQL.has_unshared))
+
+
 async def set_status(tx: Tx, node_id: NodeId, status: str) -> None:
     """Set the liveness of a node, `alive`, `suspect` or `dead`, in all its projects."""
     await tx.execute(SQL.set_member_status, node_id=node_id, status=status)

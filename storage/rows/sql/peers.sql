@@ -77,6 +77,15 @@ SELECT EXISTS (
     WHERE m.status <> 'decommissioned' AND NOT starts_with(encode(s.value, 'escape'), encode(m.node_id, 'hex'))
 );
 
+-- name: has_unshared
+-- Whether that node has a live memory of whose deletion it would tell no other member.
+SELECT EXISTS (
+    SELECT FROM memories WHERE kind = 'cell' AND deleted_at IS NULL
+      AND (announced_at IS NULL OR project_id IS NULL OR project_id NOT IN (
+          SELECT m.project_id FROM members m JOIN node_state s ON s.key = 'owner'
+          WHERE m.status <> 'decommissioned' AND NOT starts_with(encode(s.value, 'escape'), encode(m.node_id, 'hex'))))
+);
+
 -- name: dead_members
 -- Nodes with the status `dead`.
 SELECT DISTINCT node_id FROM members WHERE status = 'dead';

@@ -31,6 +31,7 @@ from node.process.workspace import Workspace
 from storage.identity.clock import to_bytes
 from storage.rows.local import node_state
 from storage.rows.mesh import peers
+from tests.support.agent_calls import Caller
 from tests.support.memory import World
 from tests.support.services import Edge, edge
 
@@ -267,6 +268,39 @@ async def test_a_restore_relies_on_peers_only_if_it_has_some_and_waits_for_them(
     with pytest.raises(BackupRefused, match="--alone asks no peer"):
         await finish(catch_up=False)
     assert await world.db.read(node_state.get, node_state.RESTORED) is not None
+
+
+@pytest.mark.parametrize("is_private", [False, True])
+async def test_peers_vouch_only_for_a_backup_whose_memories_are_all_shared(
+    edge: Edge, is_private: bool
+) -> None:
+    world, node_id = edge.world, edge.world.node.node_id
+    finish = partial(finish_restore, edge.services.workspace, world.db, Config(), world.now[0])
+    await node_state.claim_database(world.db, node_id, "here")
+    for name in ("team", "solo"):
+        await edge.post("/api/projects", {"name": name})
+        await edge.post("/api/agents", {"name": name, "project": name, "read_policy": "shared"})
+    project = await world.value("SELECT project_id FROM projects WHERE name = 'team'")
+    await world.db.transact(peers.put_members, project, [node_id, world.node.new_id()])
+    await Caller(edge.services, "team")("remember", content="The gate is open.")
+    await finish(catch_up=True)
+
+    caller = Caller(edge.services, "team" if is_private else "solo")
+    await caller(
+        "remember", content="It is 4711.", visibility="private" if is_private else "global"
+    )
+    with pytest.raises(BackupRefused, match="which of its unshared memories were forgotten"):
+        await finish(catch_up=True)
+    await finish(catch_up=True, accept=True)
+    assert await world.db.read(node_state.get, node_state.RESTORED) is not None  # it still waits
+
+
+@pytest.mark.parametrize("verb", ["backup", "restore-check"])
+def test_an_empty_mount_point_does_not_become_a_workspace(tmp_path: Path, verb: str) -> None:
+    (root := tmp_path / "disk").mkdir()
+    done = command(verb, *([tmp_path / "new"] if verb == "backup" else []), "--path", root)
+    assert (done.exit_code, [*root.iterdir()]) == (1, [])
+    assert "is empty; if the workspace is on another disk, mount it" in done.stderr
 
 
 async def test_a_restore_alone_ends_the_quarantine_of_an_earlier_start(world: World) -> None:

@@ -1568,10 +1568,10 @@ class ImportLine(TypedDict, total=False):
     to_user: str
     from_user: str
     adopt: bool
+    restore: bool
     previous_source_ids: Sequence[str]
     file_tags: Sequence[str]
     local_time: ImportedLocalTime
-    restore: bool
     transcript: TranscriptPlace
 
 

@@ -36,7 +36,7 @@ _MILLISECOND: Final = timedelta(milliseconds=1)
 MAX_AHEAD: Final = timedelta(hours=24)
 """How far the `created_at` of a memory may be ahead of this node's clock."""
 RELATED_FORMAT: Final = 2
-"""The `format` of an export's lines that have rows of the graph or of a history, and no memory."""
+"""The `format` of an export's lines that have parts of a graph or a history, and no memory."""
 LAST_POSITION: Final = (1 << 31) - 1
 ID_BYTES = 16
 ID_FORM: Final = "[0-9a-fA-F]{32}|[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"

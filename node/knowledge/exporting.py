@@ -6,8 +6,9 @@ A row leaves only if the memories that it comes from do, so the file says nothin
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence, Set
-from itertools import batched
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence, Set
+from datetime import datetime
+from itertools import pairwise
 from typing import Final, NamedTuple, TypeAlias
 from uuid import UUID
 
@@ -31,19 +32,22 @@ Leaving: TypeAlias = Callable[[Tx, list[MemoryId]], Awaitable[Sequence[Memory]]]
 
 
 class Part(NamedTuple):
-    """The rows of one line."""
+    """Rows that an import stores in one transaction."""
 
     owner: Owner
     epochs: Epochs
     made: Hlc
     """A user's erasure after this time keeps the rows out."""
     related: Related
+    continued_at: datetime | None = None
+    """For earlier events of a history, the time of the event that follows them."""
 
     @classmethod
-    def of(cls, row: Memory, related: Related) -> Part:
+    def of(cls, row: Memory, related: Related, continued_at: datetime | None = None) -> Part:
         """Rows that belong to a memory."""
         owner = Owner(row.agent_id, row.project_id, row.user_id)
-        return cls(owner, Epochs(row.agent_epoch, row.project_epoch), row.hlc, related)
+        epochs = Epochs(row.agent_epoch, row.project_epoch)
+        return cls(owner, epochs, row.hlc, related, continued_at)
 
 
 async def of_memories(
@@ -83,10 +87,13 @@ async def _leaving(tx: Tx, leaving: Leaving, ids: Set[UUID]) -> set[UUID]:
     return {UUID(bytes=row.id) for row in rows}
 
 
-def split_history(related: Related) -> list[Related]:
-    """The rows of a memory in parts; only a long history needs more than one."""
-    first, *others = [*_pages(related.history)] or [[]]
-    return [structs.replace(related, history=first), *(Related(history=page) for page in others)]
+def split_history(row: Memory, related: Related) -> list[Part]:
+    """The rows of a memory in parts. Only a long history needs several, and its end comes first."""
+    pages = [*_pages(related.history)][::-1] or [[]]
+    parts = [Part.of(row, structs.replace(related, history=pages[0]))]
+    for later, page in pairwise(pages):
+        parts.append(Part.of(row, Related(history=page), later[0].created_at))
+    return parts
 
 
 def _pages(events: Sequence[Event]) -> Iterator[list[Event]]:
@@ -104,43 +111,52 @@ def _pages(events: Sequence[Event]) -> Iterator[list[Event]]:
         yield page
 
 
-async def graph_parts(
-    db: Database, graphs: Sequence[Graph], leaving: Leaving
-) -> AsyncIterator[Part]:
-    """The rows of graphs, in the order in which they must be imported."""
-    for graph in graphs:
-        reader, keys = await db.read(plan_graph, graph, leaving)
-        async for part in reader.parts(db, keys):
-            yield part
-
-
-class GraphReader(NamedTuple):
-    """Reads one graph. It keeps only ids."""
-
+class _GraphPlan(NamedTuple):
     graph: Graph
     made: Hlc
-    leaving: Leaving
+    keys: Sequence[Key]
     written: set[UUID]
 
-    async def parts(self, db: Database, keys: Sequence[Key]) -> AsyncIterator[Part]:
-        """The rows with these keys, which must be read in the order of `plan_graph`."""
-        waiting = [*batched(keys, PART_KEYS, strict=False)][::-1]
-        while waiting:
-            page = waiting.pop()
-            rows = await db.read(_read, self.graph, page, self.leaving, self.written)
-            if len(page) > 1 and len(msgspec.json.encode(rows)) > PART_BYTES:
-                waiting += [page[len(page) // 2 :], page[: len(page) // 2]]
-            elif rows.kinds():
-                self.written.update(row.id for row in (*rows.entities, *rows.aspects, *rows.links))
-                yield Part(self.graph.owner, self.graph.epochs, self.made, rows)
 
+class GraphReader:
+    """Reads graphs in the order in which they must be imported. It keeps only ids."""
 
-async def plan_graph(tx: Tx, graph: Graph, leaving: Leaving) -> tuple[GraphReader, list[Key]]:
-    """A reader for a graph, and the keys of all its rows."""
-    keys = await related_rows.keys(tx, graph.id)
-    begun_at = await related_rows.begun_at(tx, graph.id)
-    made = clock.from_millis(max(0, to_ms(begun_at))) if begun_at else 0
-    return GraphReader(graph, made, leaving, set()), keys if begun_at else []
+    def __init__(self, plans: Sequence[_GraphPlan], leaving: Leaving) -> None:
+        self._plans = plans
+        self._leaving = leaving
+        self.key_count = sum(len(each.keys) for each in plans)
+
+    @classmethod
+    async def open(cls, tx: Tx, graphs: Sequence[Graph], leaving: Leaving) -> GraphReader:
+        plans = []
+        for graph in graphs:
+            if begun_at := await related_rows.begun_at(tx, graph.id):
+                made = clock.from_millis(max(0, to_ms(begun_at)))
+                plans.append(_GraphPlan(graph, made, await related_rows.keys(tx, graph.id), set()))
+        return cls(plans, leaving)
+
+    async def parts(self, db: Database, start: int = 0) -> AsyncGenerator[tuple[int, Part]]:
+        """The parts from the key with the number `start` on, each with the number of its first."""
+        offset = 0
+        for plan in self._plans:
+            for first in range(max(start - offset, 0), len(plan.keys), PART_KEYS):
+                for number, part in await self._page(db, plan, first, PART_KEYS):
+                    yield offset + number, part
+            offset += len(plan.keys)
+
+    async def _page(
+        self, db: Database, plan: _GraphPlan, first: int, count: int
+    ) -> list[tuple[int, Part]]:
+        keys = plan.keys[first : first + count]
+        rows = await db.read(_read, plan.graph, keys, self._leaving, plan.written)
+        if len(keys) > 1 and len(msgspec.json.encode(rows)) > PART_BYTES:
+            half = len(keys) // 2
+            before = await self._page(db, plan, first, half)
+            return before + await self._page(db, plan, first + half, len(keys) - half)
+        if not rows.kinds():
+            return []
+        plan.written.update(row.id for row in (*rows.entities, *rows.aspects, *rows.links))
+        return [(first, Part(plan.graph.owner, plan.graph.epochs, plan.made, rows))]
 
 
 async def _read(

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from datetime import datetime
 from typing import Final, NamedTuple
 from uuid import UUID
 
@@ -69,12 +70,20 @@ def _sources(draft: Draft) -> set[UUID]:
     return {each.source_id for each in draft.attached.related.sources if each.place == "export"}
 
 
-async def store_related(context: WriteContext, draft: Draft) -> bool:
-    """Store a line that has no memory; returns whether any of its rows was new."""
+async def store_part(context: WriteContext, draft: Draft, continued_at: datetime | None) -> bool:
+    """Store the rows of a draft that is no memory; returns whether any of them was new.
+
+    Earlier events are left out unless their memory has the event at `continued_at`. It lacks that
+    if the line had edits that the copy lacks.
+    """
     assert draft.exported is not None
     assert isinstance(draft.attached, Attached)
     owner = _owner(draft)
     rows = draft.attached.related
+    if continued_at is not None and rows.history:
+        copy = ExportedMemory(rows.history[0].memory_id.bytes).copy_id(*owner)
+        if not await context.db.read(related_rows.has_event, copy, continued_at):
+            rows = structs.replace(rows, history=[])
     stored = await store_imported(context, owner, rows, draft.exported, confined=draft.confined)
     return stored.has_new
 

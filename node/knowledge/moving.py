@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from node.knowledge import exporting
-from node.knowledge.exporting import PART_BYTES, Part
+from node.knowledge.exporting import PART_BYTES, GraphReader, Part
 from node.knowledge.importing import store_moved
 from node.memory.agent_moves import PAGE
 from node.memory.context import WriteContext
@@ -56,8 +56,10 @@ async def leaving_related(
         after = ids[-1]
     viewer = context.agents.viewer(replace(agent, users=EVERYONE, confined=False))
     graphs = await db.read(related_rows.graphs_of, viewer)
-    async for part in exporting.graph_parts(db, graphs, _leaving):
-        yield [MovedRelated.of(part)]
+    for graph in graphs:
+        reader = await db.read(GraphReader.open, [graph], _leaving)
+        async for _, part in reader.parts(db):
+            yield [MovedRelated.of(part)]
 
 
 async def _leaving(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
@@ -72,7 +74,8 @@ async def _of_memories(tx: Tx, ids: list[MemoryId]) -> list[Part]:
     parts = []
     last: dict[tuple[Owner, Epochs], tuple[Part, int]] = {}
     for row in sorted(rows, key=lambda each: each.hlc, reverse=True):
-        for each in exporting.split_history(found[row.id]) if row.id in found else ():
+        split = exporting.split_history(row, found[row.id]) if row.id in found else []
+        for each in (one.related for one in reversed(split)):
             new = Part.of(row, Related())
             part, size = last.get((new.owner, new.epochs), (new, 0))
             if part is new or size > PART_BYTES:

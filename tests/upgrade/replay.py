@@ -166,7 +166,6 @@ def replay(http: Caller, recorded: dict[str, Any], kind: str) -> list[str]:
         now, route = http.answer(each), each["route"]
         if route == "/api/memory/export":  # the first release had another order
             for lines in (each["answer"], now["answer"]):
-                lines[:] = [x for x in lines if x["kind"] != "related"]  # 0.9 exported no graph
                 lines.sort(key=itemgetter("id"))
         if now["status"] != each["status"]:
             found.append(f"{route} answered {each['status']} and answers {now}")

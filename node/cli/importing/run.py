@@ -62,7 +62,7 @@ class Summary:
     stored: int = 0  # new memories
     updated: int = 0  # memories whose text changed in the source
     deduped: int = 0  # items that were already stored
-    related: int = 0  # lines of an export with its knowledge graph or a long history
+    related: int = 0  # lines of an export that have parts of a graph or a history, and no memory
     refused: int = 0  # items that were erased or forgotten on the node
     failed: int = 0  # items that cannot be stored
     hidden: dict[str, int] = field(default_factory=dict)  # by place: stored as private or archived
@@ -123,7 +123,7 @@ def _is_related(line: Mapping[str, Any]) -> bool:
 
 def _needs_earlier_lines(line: Mapping[str, Any]) -> bool:
     related = line.get("related")
-    return _is_related(line) or (isinstance(related, dict) and "sources" in related)
+    return "related_parts" in line or (isinstance(related, dict) and "sources" in related)
 
 
 def _count_place(counts: dict[str, int], place: str) -> None:

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
-from typing import Annotated, Any, Final, Literal, TypeAlias
+from typing import Annotated, Any, Final, Literal, NamedTuple, TypeAlias
 
 from msgspec import UNSET, UnsetType, structs
 from pydantic import BeforeValidator, Field
@@ -42,7 +42,7 @@ from node.memory.imports.earlier_imports import Earlier
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.memory.imports.local_times import LocalTime
 from node.memory.modify import rename_sources
-from node.memory.operations.exports import FORMAT
+from node.memory.operations.exports import FORMAT, NO_MEMORY
 from node.memory.operations.writes import (
     BatchItem,
     Hints,
@@ -103,6 +103,7 @@ BATCH_LINES: Final = 200
 """Memories per commit."""
 Epoch: TypeAlias = Annotated[int, Field(ge=0, lt=1 << 31), WHOLE]
 """The generation of an agent or project; an erasure ends it."""
+Epochs: TypeAlias = Annotated[list[Epoch], Field(min_length=2, max_length=2)]
 SourceDigest: TypeAlias = Annotated[
     bytes, converted(Annotated[str, Field(pattern="^([0-9a-f]{16}){1,32}$")], bytes.fromhex)
 ]
@@ -134,6 +135,11 @@ READ_ONLY: Final = frozenset(
 """Fields of an exported memory that an import does not store."""
 OF_USERS: Final = frozenset({"former_ids", "corrected_by"})
 """Fields that an import reads only if the memory has a user."""
+OF_PARTS_TOO: Final = (
+    *("agent_id", "user_id", "to_agent", "to_project", "to_user", "from_user"),
+    *("adopt", "scrub", "restore"),
+)
+"""Fields of a line that also apply to its parts."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -163,6 +169,22 @@ class ImportedLocalTime(Input):
 
 
 @dataclass(slots=True, kw_only=True)
+class RelatedPart(Input):
+    """Rows of a knowledge graph or of a long history, as `export` writes them.
+
+    They belong to the agent and the user of their line, and are stored after its memory, even if
+    that is refused or known already.
+    """
+
+    id: Id
+    project: Name | None = None
+    epochs: Epochs
+    version: Version
+    continued_at: Timestamp = None  # for a history, the time of the event that follows these
+    rows: RelatedRows
+
+
+@dataclass(slots=True, kw_only=True)
 class ImportLine(MemoryInput):
     """A memory to store, or a line of an export, which has an `id`.
 
@@ -174,14 +196,15 @@ class ImportLine(MemoryInput):
 
     format: int | None = None
     id: Id | None = None
-    epochs: Annotated[list[Epoch], Field(min_length=2, max_length=2)] | None = None
+    epochs: Epochs | None = None
     source_digest: SourceDigest | None = None
     source_visibility: VisibilityField = Visibility.GLOBAL  # at the last import from its source
     dated: bool = False  # its `created_at` was given when it was first stored
     superseded_by: Id | None = None
     superseded_at: Timestamp = None
     corrects: Ids | None = None
-    related: RelatedRows | None = None  # history, sources and graph rows, as `export` writes them
+    related: RelatedRows | None = None  # its history and sources, as `export` writes them
+    related_parts: list[RelatedPart] | None = None
     version: Version | None = None
     # The next two are read only for a memory with a user.
     former_ids: Ids | None = None
@@ -283,7 +306,7 @@ class ImportedLine(Result):
 
 
 class FailedLine(ErrorBody, kw_only=True):
-    """A line that was not stored."""
+    """A line that was not stored, or not with all its `related_parts`."""
 
     line: int
 
@@ -331,8 +354,7 @@ async def import_memories(call: Call, given: ImportInput) -> ImportReport:
     if not given.lines:
         raise InvalidInput("the body has no lines")
     store_turns = partial(transcript_import.store, call.services.writing, call.services.sessions)
-    others = _related_lines(given.lines)
-    of_memories = {number: line for number, line in given.lines.items() if number not in others}
+    of_memories = _with_memories(given.lines)
     outcomes = await _by_kind(call, of_memories, partial(_store, call), store_turns)
     count_deduped(call, list(outcomes.values()))
     accepted = [
@@ -342,52 +364,103 @@ async def import_memories(call: Call, given: ImportInput) -> ImportReport:
     ]
     in_sessions = [(done, line.session) for done, line in accepted if line.session]
     await restore(call.services.sessions, in_sessions)
-    report = _report(call, outcomes)
-    for number, line in others.items():
-        result = await _store_related(call, number, line)
-        if isinstance(result, ImportedLine):
-            _add_result(report, result)
+    policy = call.services.workers.retention.rules.policy()
+    report = ImportReport(0, stored=0, deduped=0, refused=0, failed=0, results=[])
+    for number, line in given.lines.items():
+        outcome = outcomes.get(number)
+        parts = await _apply_parts(call, line, outcome, is_dry_run=False)
+        if parts.error is not None:
+            failure = FailedLine(**structs.asdict(parts.failure(outcome)), line=number)
+            _add_result(report, failure, refused=is_refused(parts.error))
+        elif isinstance(outcome, MnemeshError):
+            failure = FailedLine(**structs.asdict(failed_item(outcome)), line=number)
+            _add_result(report, failure, refused=is_refused(outcome))
+        elif outcome is not None:
+            _add_result(report, _imported_line(call, policy, number, outcome))
         else:
-            _add_result(report, _failed_line(number, result), refused=is_refused(result))
-    report.results.sort(key=lambda each: each.line)
+            assert isinstance(line, ImportLine)
+            assert line.id is not None
+            named = id_text(line.id), version_text(line.version or 0)
+            _add_result(report, ImportedLine(number, 200, *named, not parts.has_new))
     metrics = call.services.metrics.gossip
     # Counts deleted data that was kept from coming back; G9 is the label for imports.
     metrics.resurrection_blocked_total.labels(guard="G9").inc(report.refused)
     return report
 
 
-def _related_lines(lines: Mapping[int, ImportLine | InvalidInput]) -> dict[int, ImportLine]:
-    """The lines that have no memory."""
+def _with_memories(
+    lines: Mapping[int, ImportLine | InvalidInput],
+) -> dict[int, ImportLine | InvalidInput]:
+    """Without the lines that have only parts."""
     return {
         number: line
         for number, line in lines.items()
-        if isinstance(line, ImportLine) and line.format == RELATED_FORMAT
+        if not (isinstance(line, ImportLine) and line.format == RELATED_FORMAT)
     }
 
 
-async def _store_related(call: Call, number: int, line: ImportLine) -> ImportedLine | MnemeshError:
-    try:
-        draft = await _checked_related(call, line)
-        is_new = await imported_lines.store_related(call.services.writing, draft)
-    except Unavailable:
-        raise
-    except MnemeshError as error:
-        return error
-    assert line.id is not None
-    return ImportedLine(number, 200, id_text(line.id), version_text(line.version or 0), not is_new)
+class _Parts(NamedTuple):
+    """What became of the parts of a line."""
+
+    has_new: bool = False
+    error: MnemeshError | None = None
+    """The first that says more than the outcome of the line's memory."""
+
+    def failure(self, outcome: Outcome | None) -> ErrorBody:
+        """The result of the line, which also says what became of its memory."""
+        assert self.error is not None
+        body = failed_item(self.error)
+        if isinstance(outcome, RememberResult):
+            body.error = f"the memory is accepted, but not its related_parts: {body.error}"
+        elif outcome is not None:
+            body.error = f"{failed_item(outcome).error}; also, for its related_parts: {body.error}"
+        return body
 
 
-async def _checked_related(call: Call, line: ImportLine) -> Draft:
-    """A line without a memory, as a draft that says whose its rows become."""
-    call.authority.check(call.credential)  # raises when it was revoked meanwhile
-    if line.id is None or line.related is None:
-        raise InvalidInput(f"a line of format {RELATED_FORMAT} needs id and related")
+async def _apply_parts(
+    call: Call, line: ImportLine | InvalidInput, outcome: Outcome | None, *, is_dry_run: bool
+) -> _Parts:
+    """Store or check each part of a line. `outcome` is that of its memory, if it has one."""
+    if not isinstance(line, ImportLine):
+        return _Parts()
+    if outcome is None and not line.related_parts:
+        return _Parts(error=InvalidInput(f"a line of format {RELATED_FORMAT} needs related_parts"))
+    has_new = False
+    errors: list[MnemeshError] = []
+    for part in line.related_parts or ():
+        call.authority.check(call.credential)  # raises when it was revoked meanwhile
+        try:
+            draft = await _part_draft(call, line, part)
+            if not is_dry_run:
+                context = call.services.writing
+                has_new |= await imported_lines.store_part(context, draft, part.continued_at)
+        except Unavailable:
+            raise
+        except MnemeshError as error:
+            errors.append(error)
+    if isinstance(outcome, MnemeshError):
+        errors = [x for x in errors if not is_refused(x) and str(x) != str(outcome)]
+    return _Parts(has_new, min(errors, key=is_refused, default=None))
+
+
+async def _part_draft(call: Call, line: ImportLine, part: RelatedPart) -> Draft:
+    """A draft that has the rows of a part and says whose they become."""
+    if line.id is None:
+        raise InvalidInput("only a line with an id can have related_parts")
+    own = ImportLine(
+        content=NO_MEMORY,
+        format=FORMAT if line.format == RELATED_FORMAT else line.format,
+        id=part.id,
+        project=part.project,
+        epochs=part.epochs,
+        version=part.version,
+        related=part.rows,
+        **{name: getattr(line, name) for name in OF_PARTS_TOO},
+    )
     if call.credential.bound is None:  # as in `_in_batches`
-        origin = _exported(line).origin(None)
-        await call.services.db.read(
-            earlier_rows.check, call.services.local.scopes.handle_key, origin
-        )
-    return _draft(call, replace(line, format=FORMAT))
+        handle_key = call.services.local.scopes.handle_key
+        await call.services.db.read(earlier_rows.check, handle_key, _exported(own).origin(None))
+    return _draft(call, own)
 
 
 async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
@@ -442,23 +515,11 @@ def _past_ttl(call: Call, policy: Policy, row: Memory) -> str | UnsetType:
     return UNSET if rule is None else rule.key
 
 
-def _report(call: Call, outcomes: Mapping[int, Outcome]) -> ImportReport:
-    policy = call.services.workers.retention.rules.policy()
-    report = ImportReport(0, stored=0, deduped=0, refused=0, failed=0, results=[])
-    for number, each in outcomes.items():
-        if isinstance(each, RememberResult):
-            stored = id_text(each.memory.id), version_text(each.memory.hlc), each.deduped
-            merged = [*each.merged] or UNSET
-            past_ttl = _past_ttl(call, policy, each.memory)
-            scrubbed = each.scrubbed or UNSET
-            _add_result(report, ImportedLine(number, 200, *stored, merged, past_ttl, scrubbed))
-        else:
-            _add_result(report, _failed_line(number, each), refused=is_refused(each))
-    return report
-
-
-def _failed_line(number: int, error: MnemeshError) -> FailedLine:
-    return FailedLine(**structs.asdict(failed_item(error)), line=number)
+def _imported_line(call: Call, policy: Policy, number: int, done: RememberResult) -> ImportedLine:
+    stored = id_text(done.memory.id), version_text(done.memory.hlc), done.deduped
+    merged = [*done.merged] or UNSET
+    past_ttl = _past_ttl(call, policy, done.memory)
+    return ImportedLine(number, 200, *stored, merged, past_ttl, done.scrubbed or UNSET)
 
 
 def _add_result(
@@ -498,31 +559,27 @@ async def check_import(call: Call, given: CheckImportInput) -> CheckedImport:
     store = partial(_check, call, usages)
     check_turns = partial(_check_transcript, call, usages)
     lines = dict(enumerate(given.lines))
-    others = _related_lines(lines)
-    of_memories = {number: line for number, line in lines.items() if number not in others}
-    outcomes = await _by_kind(call, of_memories, store, check_turns)
+    outcomes = await _by_kind(call, _with_memories(lines), store, check_turns)
     usage = [
         QuotaUsage(scope.kind.value, id_text(scope.id), count, size)
         for scope, (count, size) in usages.amounts().items()
     ]
     limit = tokens_read(call.services.index.embedder)
     policy = call.services.workers.retention.rules.policy()
-    results = {number: _checked_line(call, policy, each) for number, each in outcomes.items()}
-    results |= {number: await _check_related(call, line) for number, line in others.items()}
-    return CheckedImport([results[number] for number in lines], usage, limit or UNSET)
+    results: list[CheckedLine | ErrorBody] = []
+    for number, line in lines.items():
+        outcome = outcomes.get(number)
+        parts = await _apply_parts(call, line, outcome, is_dry_run=True)
+        if parts.error is not None:
+            results.append(parts.failure(outcome))
+        else:
+            results.append(_checked_line(call, policy, outcome))
+    return CheckedImport(results, usage, limit or UNSET)
 
 
-async def _check_related(call: Call, line: ImportLine) -> CheckedLine | ErrorBody:
-    try:
-        await _checked_related(call, line)
-    except Unavailable:
-        raise
-    except MnemeshError as error:
-        return failed_item(error)
-    return CheckedLine(200, deduped=False)
-
-
-def _checked_line(call: Call, policy: Policy, outcome: Outcome) -> CheckedLine | ErrorBody:
+def _checked_line(call: Call, policy: Policy, outcome: Outcome | None) -> CheckedLine | ErrorBody:
+    if outcome is None:
+        return CheckedLine(200, deduped=False)
     if isinstance(outcome, RememberResult):
         memory_id = id_text(outcome.memory.id) if outcome.deduped else UNSET
         past_ttl = _past_ttl(call, policy, outcome.memory)

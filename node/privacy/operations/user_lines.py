@@ -5,15 +5,21 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import batched
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from cachetools import FIFOCache
 
 from erasure import user_records, users
 from erasure.offline.glossary import TIERS
 from node.api.results import JsonObject, Result, encode
-from node.knowledge.exporting import PART_KEYS, GraphReader, Leaving, by_memory, plan_graph
-from node.memory.operations.exports import encode_export, encode_with_related, related_line
+from node.knowledge.exporting import GraphReader, by_memory
+from node.memory.operations.exports import (
+    Whose,
+    encode_by_ids,
+    encode_ending,
+    encode_export,
+    plan_endings,
+)
 from node.memory.reads import EXPORT_PAGE
 from node.privacy import asks
 from node.services import Services
@@ -22,7 +28,6 @@ from storage.model import Hlc, Memory, MemoryId, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.knowledge import related_rows
-from storage.rows.knowledge.related_rows import Key
 from storage.rows.memory import memories
 from storage.rows.privacy import personal_texts, restrictions
 from storage.rows.privacy.personal_texts import TextFilter, Within
@@ -33,8 +38,10 @@ MAX_PAGE_BYTES: Final = 4 * asks.ANSWER_BYTES
 MAX_PLANS: Final = 4
 """Exports that can be under way at once. The plan of an abandoned one waits to be displaced."""
 
-Plan: TypeAlias = list[tuple[Callable[[Any], Awaitable[bytes]], Sequence[Any]]]
-"""Pages of the ids of a user's rows, each with the function that makes lines of them."""
+Read: TypeAlias = Callable[[int], Awaitable[tuple[bytes, int]]]
+"""Makes lines from a step on; also returns the next step."""
+Plan: TypeAlias = list[tuple[Read, int]]
+"""The readers of a user's rows, each with its number of steps."""
 
 
 class UserRecord(Result):
@@ -63,10 +70,18 @@ async def memory_lines(services: Services, ids: Sequence[MemoryId]) -> bytes:
 async def _later(tx: Tx, rows: Sequence[Memory], own: NodeId) -> set[MemoryId]:
     """The memories that come with the records.
 
-    One that has a source must follow it, and one that has a history can be of any size.
+    One that has a source must follow it, and one that has a history can be of any size. Of an
+    agent that has a graph for the user, any may be the last, whose line takes the graph.
     """
-    ids = [row.id for row in rows if row.origin_node == own]
-    return {*await related_rows.derived(tx, ids), *await related_rows.changed(tx, ids)}
+    rows = [row for row in rows if row.origin_node == own]
+    with_graph = {
+        (agent_id, user_id)
+        for agent_id, user_id in {(row.agent_id, row.user_id) for row in rows}
+        if user_id is not None and await related_rows.graphs_of_user(tx, user_id, agent_id)
+    }
+    ids = [row.id for row in rows]
+    found = {row.id for row in rows if (row.agent_id, row.user_id) in with_graph}
+    return found | await related_rows.derived(tx, ids) | {*await related_rows.changed(tx, ids)}
 
 
 async def records_of(tx: Tx, tier: TableTier, rids: list[str], user_id: str) -> list[UserRecord]:
@@ -109,7 +124,7 @@ class RecordPlans:
         for user in scopes:
             for tier, rids in await db.read(user_records.planned, user):
                 read = partial(self._records, tier, whose)
-                plan.append((read, [each for each in rids if (tier.name, each) not in seen]))
+                plan.append(_paged(read, [each for each in rids if (tier.name, each) not in seen]))
                 seen.update((tier.name, each) for each in rids)
         return plan
 
@@ -124,50 +139,38 @@ class RecordPlans:
         async def leaving(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
             return await exportable(tx, [each for each in ids if each in in_sight])
 
-        later: list[tuple[Hlc, MemoryId]] = []  # a source was written before what it has given
+        later: list[tuple[Hlc, MemoryId, Whose]] = []
         for page in batched(in_sight, EXPORT_PAGE, strict=False):
             rows = await db.read(exportable, [*page])
             ids = await db.read(_later, rows, self._services.local.node_id)
-            later += [(row.first_hlc, row.id) for row in rows if row.id in ids]
-        pages = batched((each for _, each in sorted(later)), EXPORT_PAGE, strict=False)
-        plan: Plan = [(partial(self._memories, leaving), page) for page in pages]
+            later += [(x.first_hlc, x.id, (x.agent_id, x.user_id)) for x in rows if x.id in ids]
+        later.sort()  # a source was written before what it has given
         graphs = {
             graph.id: graph
             for user in scopes
             for graph in await db.read(related_rows.graphs_of_user, whose.user_id, user.owner.id)
         }
-        for graph in graphs.values():
-            reader, keys = await db.read(plan_graph, graph, leaving)
-            read = partial(self._graph, reader)
-            plan += [(read, each) for each in batched(keys, PART_KEYS, strict=False)]
+        others, endings = plan_endings({one: of for _, one, of in later}, graphs.values())
+        read = partial(encode_by_ids, self._services, leaving)
+        plan = [_paged(read, page) for page in batched(others, EXPORT_PAGE, strict=False)]
+        for last, of_owner in endings:
+            reader = await db.read(GraphReader.open, of_owner, leaving)
+            read_ending = partial(encode_ending, self._services, leaving, last, reader)
+            plan.append((read_ending, 1 + reader.key_count))
         return plan
 
     async def _read(self, plan: Plan, start: int) -> asks.Lines:
         data = bytearray()
         end = 0
-        for read, rids in plan:
-            first, end = end, end + len(rids)
-            if end <= start:
+        for read, steps in plan:
+            first, end = end, end + steps
+            if end <= max(start, first):
                 continue
-            waiting = rids[max(start - first, 0) :]
-            count = len(waiting)
-            page = await read(waiting)
-            while len(page) > MAX_PAGE_BYTES and count > 1:  # the records have long texts
-                count //= 2
-                page = await read(waiting[:count])
-            data += page
-            if count < len(waiting) or len(data) >= asks.ANSWER_BYTES:
-                return asks.Lines(bytes(data), end - len(waiting) + count)
+            lines, next_step = await read(max(start - first, 0))
+            data += lines
+            if next_step < steps or len(data) >= asks.ANSWER_BYTES:
+                return asks.Lines(bytes(data), first + next_step)
         return asks.Lines(bytes(data))
-
-    async def _memories(self, leaving: Leaving, ids: Sequence[MemoryId]) -> bytes:
-        rows = await self._services.db.read(exportable, [*ids])
-        rows.sort(key=lambda row: (row.first_hlc, row.id))
-        return await encode_with_related(self._services, rows, leaving)
-
-    async def _graph(self, reader: GraphReader, keys: Sequence[Key]) -> bytes:
-        parts = reader.parts(self._services.db, keys)
-        return b"".join([encode(related_line(self._services, x)) + b"\n" async for x in parts])
 
     async def _records(self, tier: TableTier, whose: TextFilter, rids: list[str]) -> bytes:
         assert whose.user_id is not None
@@ -175,6 +178,22 @@ class RecordPlans:
         for record in records:
             record.fields["stored_on"] = self._services.local.node_id.hex()
         return b"".join(encode(each) + b"\n" for each in records)
+
+
+def _paged[T](
+    encode_all: Callable[[list[T]], Awaitable[bytes]], ids: Sequence[T]
+) -> tuple[Read, int]:
+    """An entry of a plan with a step for each id."""
+
+    async def read(step: int) -> tuple[bytes, int]:
+        count = len(ids) - step
+        lines = await encode_all([*ids[step:]])
+        while len(lines) > MAX_PAGE_BYTES and count > 1:  # the records have long texts
+            count //= 2
+            lines = await encode_all([*ids[step : step + count]])
+        return lines, step + count
+
+    return read, len(ids)
 
 
 async def _visible_scopes(tx: Tx, whose: TextFilter, within: Within) -> list[UserScope]:

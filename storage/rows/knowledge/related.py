@@ -365,7 +365,7 @@ class Related(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, omit_def
 
     @property
     def changes_graph(self) -> bool:
-        """Whether it has more than the rows that a memory's own line can have."""
+        """Whether it has more than the rows that belong to one memory."""
         return not self.kinds().keys() <= {"history", "sources", "readings", "hints"}
 
 

@@ -52,7 +52,7 @@ class Key(NamedTuple):
 
 
 async def graphs_of(tx: Tx, viewer: Viewer) -> list[Graph]:
-    """The graphs that an agent may read, of each user that it sees."""
+    """The graphs that an agent may read, of each user that it sees; none that is empty."""
     rows = await tx.fetch(
         SQL.graphs_of, all_users=viewer.users.all_users, **graphs.viewer_arguments(viewer)
     )
@@ -60,7 +60,7 @@ async def graphs_of(tx: Tx, viewer: Viewer) -> list[Graph]:
 
 
 async def graphs_of_user(tx: Tx, user_id: UserId, owner_id: bytes) -> list[Graph]:
-    """The graphs of a user with one agent, or in one project."""
+    """The graphs of a user with one agent, or in one project; none that is empty."""
     rows = await tx.fetch(SQL.graphs_of_user, user_id=user_id, owner_id=owner_id)
     return [*map(_graph, rows)]
 
@@ -148,6 +148,11 @@ async def dated_claims(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
 async def changed(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
     """Those of the memories whose history has more than their creation."""
     return [row["id"] for row in await tx.fetch(SQL.changed, ids=list(ids))]
+
+
+async def has_event(tx: Tx, memory_id: MemoryId, at: datetime) -> bool:
+    """Whether the history of a memory has an event of that time."""
+    return bool(await tx.fetchval(SQL.has_event, id=memory_id, at=at))
 
 
 class Found(NamedTuple):

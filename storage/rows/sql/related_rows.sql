@@ -6,12 +6,13 @@
 SELECT graph_id, agent_id, project_id, user_id, agent_epoch, project_epoch FROM graphs g
 WHERE agent_id = :agent_id AND user_visible(user_id, :user_id, :general, :all_users)
   AND graph_id = ANY (open_graphs(:agent_id, :project_id::bytea, :projects::bytea[], :confined, g.user_id, g.user_id IS NULL))
+  AND {graph_has_rows}
 ORDER BY graph_id;
 
 -- name: graphs_of_user
 -- The graphs of a user with an agent or in a project.
-SELECT graph_id, agent_id, project_id, user_id, agent_epoch, project_epoch FROM graphs
-WHERE user_id = :user_id AND :owner_id::bytea IN (agent_id, project_id) ORDER BY graph_id;
+SELECT graph_id, agent_id, project_id, user_id, agent_epoch, project_epoch FROM graphs g
+WHERE user_id = :user_id AND :owner_id::bytea IN (agent_id, project_id) AND {graph_has_rows} ORDER BY graph_id;
 
 -- name: keys
 -- The keys of a graph's rows. Those that keep an entity come before those that only belong to one.
@@ -67,6 +68,11 @@ WHERE NOT h.metadata ?| '{arrived,lost_edit}' ORDER BY h.memory_id, h.created_at
 -- Those of the memories whose history has more than their creation.
 SELECT id FROM unnest(:ids::bytea[]) AS given (id)
 WHERE EXISTS (SELECT FROM memory_history h WHERE h.memory_id = given.id AND h.event <> 'created' OFFSET 0);
+
+-- name: has_event
+-- Whether the history of a memory has an event of this millisecond.
+SELECT EXISTS (SELECT FROM memory_history
+               WHERE memory_id = :id AND abs(extract(epoch FROM created_at - :at)) < 0.001 AND NOT metadata ? 'arrived');
 
 -- name: read_sources
 -- The sources of derived memories.

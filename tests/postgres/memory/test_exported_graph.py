@@ -17,6 +17,8 @@ from node.access.tokens import Permission
 from node.cli.importing import run
 from node.cli.main import cli
 from node.knowledge import exporting
+from node.memory import reads
+from node.memory.operations import exports
 from node.memory.superseding import corrections
 from node.privacy import asks
 from storage.errors import Conflict
@@ -205,12 +207,26 @@ async def test_a_later_export_ends_the_value_that_was_replaced_since(
     assert await taker.texts() - {NOTE} == {"takes lithium"}
 
 
-async def test_a_copy_gets_no_event_of_an_edit_that_it_lacks(edge: Edge) -> None:
+@pytest.mark.parametrize("part_bytes", [1, exporting.PART_BYTES])
+@pytest.mark.parametrize("line_bytes", [1, exports.LINE_BYTES])
+async def test_a_copy_gets_no_event_of_an_edit_that_it_lacks(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch, part_bytes: int, line_bytes: int
+) -> None:
+    monkeypatch.setattr(exporting, "PART_BYTES", part_bytes)
+    monkeypatch.setattr(exports, "LINE_BYTES", line_bytes)
     giver, taker = await agents(edge)
-    note = await giver.note("The pin is 1111")
+    note = await giver.note("The pin is 0")
+
+    async def edit(*pins: int) -> None:
+        for pin in pins:
+            edge.world.now[0] += timedelta(seconds=1)
+            await giver("modify", id=note, content=f"The pin is {pin}")
+
+    await edit(1, 2)
     await taker.take(await giver.export())
     before = await taker.answers()
-    await giver("modify", id=note, content="The pin is 2222")
+    assert before == await giver.answers()
+    await edit(3, 4, 5)
     assert not errors(await taker.take(await giver.export()))
     assert await taker.answers() == before
 
@@ -242,18 +258,65 @@ async def test_a_planned_value_waits_for_its_date(edge: Edge, user: str | None) 
     assert await taker.texts() == await giver.texts() == {"lives in Rome"}
 
 
-async def test_a_long_history_takes_several_lines(
-    edge: Edge, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("page", [1, 2, reads.EXPORT_PAGE])
+async def test_every_line_is_a_memory_and_has_only_its_own_user_s_graph(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch, page: int
+) -> None:
+    monkeypatch.setattr(reads, "EXPORT_PAGE", page)
+    giver, taker = await agents(edge, None)
+    users = [None, "ann", "bob"]
+    for number in range(3):
+        for user in users:
+            await giver.of(user).note(f"Note {number} of {user}")
+            await giver.of(user).change("create_entity", name=f"Thing {number} of {user}")
+    await tell(giver.of("bob"))
+    lines = await giver.export()
+    assert [line["kind"] for line in lines] == ["cell"] * 11
+    for user in users:
+        own = [line for line in lines if line.get("user_id") == user]
+        assert [x["content"] for x in own[:3]] == [f"Note {n} of {user}" for n in range(3)]
+        assert [x for x in own if "related_parts" in x] == own[-1:]
+        assert not any(f"of {other}" in json.dumps(own) for other in users if other != user)
+        assert not errors(await taker.take(own))
+        assert await taker.of(user).answers() == await giver.of(user).answers()
+
+
+@pytest.mark.parametrize("removal", ["forget", "delete", None])
+async def test_a_graph_arrives_although_its_line_s_memory_is_removed_or_known(
+    edge: Edge, removal: str | None
+) -> None:
+    giver, taker = await agents(edge)
+    await giver.note("I like tea")
+    await taker.take(await giver.export())
+    await giver.change("create_link", **LINK)
+    lines = await giver.export()
+    if removal:
+        await giver(removal, id=await giver.id_of("I like tea"))
+    report = await taker.take(lines)
+    assert (report["lines"], report["refused" if removal else "deduped"]) == (1, 1)
+    assert await taker.names() == ["Drugco", "The user"]
+
+
+@pytest.mark.parametrize("operation", ["export_memories", "export_user", "collect_user"])
+@pytest.mark.parametrize("line_bytes", [6_000, exports.LINE_BYTES])
+async def test_parts_get_lines_of_their_own_only_if_the_memory_s_line_is_full(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch, operation: str, line_bytes: int
 ) -> None:
     monkeypatch.setattr(exporting, "PART_BYTES", 300)
+    monkeypatch.setattr(exports, "LINE_BYTES", line_bytes)
     giver, taker = await agents(edge)
-    note = await tell(giver)
-    for number in range(6):
+    await tell(giver)
+    note = await giver.note("I like tea")
+    for number in range(12):
         edge.world.now[0] += timedelta(seconds=1)
-        await giver("modify", id=note, content=f"{NOTE}, {number} times")
-    lines = await giver.export()
-    assert sum("history" in line.get("related", ()) for line in lines) > 2
-    await taker.take(lines)
+        await giver("modify", id=note, content=f"I like {number} teas")
+        await giver.change("create_entity", name=f"Thing {number}")
+    lines = [line for line in await giver(operation) if "record" not in line]
+    assert max(len(json.dumps(line, separators=(",", ":"))) for line in lines) <= line_bytes
+    kinds = [line["kind"] for line in lines]
+    assert (kinds.count("cell"), "related" in kinds) == (3, line_bytes == 6_000)
+    for line in lines:
+        assert not errors(await taker.take([line]))
     assert (await taker.take(lines))["stored"] == 0
     assert await taker.answers() == await giver.answers()
 
@@ -307,12 +370,21 @@ async def test_the_graph_of_a_held_user_stays(served: Edge) -> None:
     assert await ann.names() == ["Drugco", "The user"]
 
 
-async def test_the_graph_needs_the_permission_to_change_it(edge: Edge) -> None:
+@pytest.mark.parametrize("notes", [[], ["I like tea"]])
+async def test_the_graph_needs_the_permission_to_change_it(edge: Edge, notes: list[str]) -> None:
     giver, taker = await agents(edge)
     await giver.change("create_link", **LINK)
-    taker.credential = Credential("t", "writer", frozenset({Permission.REMEMBER}), "all")
-    (error,) = errors(await taker.take(await giver.export()))
-    assert "needs the permission 'modify'" in error
+    for note in notes:
+        await giver.note(note)
+    writer = taker.of("ann")
+    writer.credential = Credential("t", "writer", frozenset({Permission.REMEMBER}), "all")
+    lines = [line | {"to_agent": "taker", "adopt": True} for line in await giver.export()]
+    (planned,) = errors(await writer.plain("check_import", lines=lines))
+    report = await writer.take(lines)
+    assert (errors(report), report["failed"]) == ([planned], 1)
+    assert "needs the permission 'modify'" in planned
+    assert ("the memory is accepted" in planned) == bool(notes)
+    assert (await taker.texts(), await taker.names()) == ({*notes}, [])
 
 
 @pytest.mark.parametrize(
@@ -328,7 +400,7 @@ async def test_a_damaged_row_is_named(edge: Edge, kind: str, change: Json, cause
     giver, taker = await agents(edge)
     await giver.change("create_link", **LINK)
     (line,) = await giver.export()
-    line["related"][kind][0] |= change
+    line["related_parts"][0]["rows"][kind][0] |= change
     (error,) = errors(await taker.take([line]))
     assert cause in error
     assert await taker.names() == []

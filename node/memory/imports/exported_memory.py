@@ -5,7 +5,8 @@ repeated import finds it, even if changed or deleted. The id in the file is not 
 a file could contain that of another agent's memory.
 
 The copy of a user's memory keeps the ids that it had as former ids. So when a user moves to another
-node, the corrections that name such an id hold, and so do the ids that programs have saved.
+node, the corrections that name such an id hold, and so do the ids that programs have saved. A general
+copy is independent of its original, and keeps the ids only if a colleague had corrected it.
 
 An erased agent that is added again has a new id, and so would its copies. So every copy also has a
 former id that depends only on its line and user, of which a removal leaves a mark under the agent's
@@ -122,13 +123,17 @@ class ExportedMemory(msgspec.Struct, frozen=True):
         return ExportedMemory(self.superseded_by).copy_id(agent_id, project_id, user_id)
 
     def corrects_of_copy(self, owner: Owner) -> tuple[MemoryId, ...]:
-        """What its copy replaces: the copies of its agent's memories, and a user's other ones."""
+        """What its copy replaces: the copies of its agent's memories, and those of colleagues."""
         agents = [scope.id for scope, _ in self.epochs if scope.kind is ScopeKind.AGENT]
         return tuple(
             ExportedMemory(name).copy_id(*owner) if _is_of(agents, name) else name
             for name in self.corrects
-            if self.user_id is not None or _is_of(agents, name)
         )
+
+    def ids_kept_by(self, copy: Memory) -> tuple[MemoryId, ...]:
+        """The ids under which a correction may name its copy."""
+        is_corrected = self.corrected_by is not None and copy.user_id is None
+        return (*self.former_ids, self.id) if self.user_id is not None or is_corrected else ()
 
     def is_same(self, memory: Memory) -> bool:
         """Whether it is this memory or a copy of it."""
@@ -143,19 +148,24 @@ def _is_of(agents: Sequence[AgentId], memory_id: MemoryId) -> bool:
 
 
 async def link_to_originals(tx: Tx, copies: Sequence[tuple[Memory, ExportedMemory]]) -> None:
-    """Give copies their former ids, and those of users' memories the marks of their corrections.
+    """Give copies their former ids, by which the corrections of colleagues find them.
 
-    Such a mark is then checked like any other, and goes if no correction is in force here.
+    A corrected copy stays superseded while its correction is not here. If that was removed here,
+    the mark is checked like any other.
     """
-    of_users = [(copy, original) for copy, original in copies if original.user_id is not None]
-    former = {copy.id: [original.line_id(copy.user_id)] for copy, original in copies}
-    for copy, original in of_users:
-        former[copy.id] += (*original.former_ids, original.id)
+    former = {
+        copy.id: [original.line_id(copy.user_id), *original.ids_kept_by(copy)]
+        for copy, original in copies
+    }
     named = await former_ids.store(tx, former)
+    corrected = [
+        (copy, original.corrected_by) for copy, original in copies if original.corrected_by
+    ]
+    removed = await corrections.removed(tx, {correction for _, correction in corrected})
     marks = {
         copy.id: Mark(copy.superseded_by, copy.superseded_at, is_own=True)
-        for copy, original in of_users
-        if original.corrected_by is not None
+        for copy, correction in corrected
+        if correction in removed and copy.superseded_by is not None
     }
     await corrections.mark(tx, marks)
     await corrections.confirm_arrived(tx, [copy for copy, _ in copies])

@@ -29,7 +29,7 @@ from storage.rows.deletion import tombstones
 from storage.rows.knowledge import related_rows
 from storage.rows.knowledge.related import Hints, Related
 from storage.rows.knowledge.related_rows import Found, Owner
-from storage.rows.memory import former_ids, memories
+from storage.rows.memory import corrections, former_ids, memories
 from storage.rows.memory.corrections import Mark
 
 VERSIONED: Final = ("ontology", "consolidation")
@@ -98,6 +98,7 @@ async def store_memories(context: WriteContext, drafts: Sequence[Draft]) -> list
         found = dict(zip(ready, done, strict=True))
         stored = {at: (ready[at], x) for at, x in found.items() if isinstance(x, RememberResult)}
         await _link_copies(context, [*stored.values()])
+        await _end_corrected(context, [(x, y.memory) for x, y in stored.values() if y.deduped])
         found |= await _attach(context, stored)
         outcomes += [
             found.get(at) or Tombstoned("its source was deleted here, or was not imported")
@@ -136,11 +137,49 @@ async def _below_sources(context: WriteContext, drafts: Sequence[Draft]) -> dict
     for at, draft in enumerate(drafts):
         here = [found[_owner(draft)].get(each) for each in _sources(draft)]
         if all(here):
-            is_wider = draft.visibility is Visibility.GLOBAL and not all(
-                x and x.is_global for x in here
-            )
-            ready[at] = replace(draft, visibility=Visibility.PRIVATE) if is_wider else draft
+            ready[at] = _below(draft, [*filter(None, here)])
     return ready
+
+
+def _below(draft: Draft, sources: Sequence[Found]) -> Draft:
+    """What has ended with a corrected source has that one's successor, and returns with it."""
+    if draft.visibility is Visibility.GLOBAL and not all(each.is_global for each in sources):
+        draft = replace(draft, visibility=Visibility.PRIVATE)
+    successor = next((each.superseded_by for each in sources if each.superseded_by), None)
+    if draft.exported and draft.exported.corrected_by and successor:
+        return replace(draft, exported=structs.replace(draft.exported, corrected_by=successor))
+    return draft
+
+
+async def _end_corrected(context: WriteContext, stored: Sequence[tuple[Draft, Memory]]) -> None:
+    """End the copies of memories that a colleague has corrected after an earlier export.
+
+    A copy that has changed since, as it does when it returns, ends only if the correction is here.
+    """
+    known = [
+        (draft, line, copy)
+        for draft, copy in stored
+        if (line := draft.exported) and line.corrected_by
+        if copy.id != line.id and copy.superseded_by is None
+    ]
+
+    async def end(tx: Tx) -> None:
+        await tombstones.lock_shared(tx)
+        await context.derivations.lock_owners(tx, [copy.id for *_, copy in known])
+        removed = await corrections.removed(
+            tx, [x.corrected_by for _, x, _ in known if x.corrected_by]
+        )
+        for draft, line, copy in known:
+            await context.node.scopes.epochs_for_write(tx, copy.agent_id, copy.project_id)
+            rows = [x for x in await memories.lock_live(tx, [copy.id]) if x.superseded_by is None]
+            if rows and copy.hlc == copy.first_hlc and line.corrected_by not in removed:
+                mark = Mark(line.corrected_by, line.superseded_at)
+                await marks.end(tx, context, rows, mark, draft.actor)
+            if await former_ids.store(tx, {copy.id: line.ids_kept_by(copy)}):
+                tx.changes.imported_corrections.append(copy)
+
+    if known:
+        await context.publisher.commit(end)
 
 
 async def _end_replaced(context: WriteContext, drafts: Mapping[int, Draft]) -> None:

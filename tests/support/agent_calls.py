@@ -81,7 +81,7 @@ class Caller:
 
     async def texts(self) -> set[str]:
         """The texts of its current memories."""
-        return {each["content"] for each in await self.memories() if not each["superseded_by"]}
+        return {each["content"] for each in await self.memories() if "superseded_at" not in each}
 
     async def id_of(self, content: str) -> str:
         (found,) = (str(x["id"]) for x in await self.memories() if x["content"] == content)

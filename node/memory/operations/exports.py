@@ -88,9 +88,9 @@ class ExportLine(RowFields):
     source_visibility: Omittable[str] = UNSET
     session: Omittable[ExportedSession] = UNSET
     hints: Omittable[list[str]] = UNSET
-    former_ids: Omittable[list[str]] = UNSET  # of a user's memory, before earlier imports
+    former_ids: Omittable[list[str]] = UNSET  # of a user's or a corrected memory, before imports
     corrects: Omittable[list[str]] = UNSET  # the memories that it replaces
-    corrected_by: Omittable[str] = UNSET  # the colleague's memory that hides a user's memory
+    corrected_by: Omittable[str] = UNSET  # the colleague's memory that hides it
     related: Omittable[JsonObject] = UNSET  # its history and sources, for an import
     related_parts: Omittable[list[JsonObject]] = UNSET  # the graph, or more of a long history
 
@@ -239,8 +239,8 @@ async def _lines_of(
     sources = await services.db.read(source_states, ids) if ids else {}
     known = await services.db.read(sessions_of, rows) if ids else {}
     questions = await services.db.read(hints.of_memories, [row.id for row in rows])
-    of_users = [row.id for row in rows if row.user_id is not None]
-    former = await services.db.read(former_ids.of_memories, of_users) if of_users else {}
+    named = [row.id for row in rows if row.user_id is not None or _corrected_by(row)]
+    former = await services.db.read(former_ids.of_memories, named) if named else {}
     correcting = [row.id for row in rows if row.corrects]
     dated = await services.db.read(related_rows.dated_claims, correcting) if correcting else set()
     lines = _Lines(services)
@@ -342,8 +342,7 @@ def _export_line(services: Services, row: Memory, source: SourceState | None) ->
     # A correction may still be removed, but an import keeps a `superseded_by` for good.
     corrected_by = _corrected_by(row)
     if corrected_by is not None:
-        since = None if row.user_id is None else row.superseded_at
-        row = replace(row, superseded_by=None, superseded_at=since)
+        row = replace(row, superseded_by=None)
     info = memory_info(services, row)
     line = ExportLine(
         **stored_fields(info), format=FORMAT, epochs=[row.agent_epoch, row.project_epoch]
@@ -354,8 +353,7 @@ def _export_line(services: Services, row: Memory, source: SourceState | None) ->
     if source is not None:
         line.source_digest, line.source_visibility = source.digest.hex(), source.visibility.value
     line.corrects = [*map(id_text, row.corrects)] or UNSET
-    if row.user_id is not None:
-        line.corrected_by = UNSET if corrected_by is None else id_text(corrected_by)
+    line.corrected_by = UNSET if corrected_by is None else id_text(corrected_by)
     return line
 
 
@@ -364,4 +362,4 @@ def _corrected_by(row: Memory) -> MemoryId | None:
     successor = row.superseded_by
     if successor is None or row.corrected:
         return successor
-    return None if row.user_id is None or may_own(row.agent_id, successor) else successor
+    return None if may_own(row.agent_id, successor) else successor

@@ -133,8 +133,6 @@ READ_ONLY: Final = frozenset(
     }
 )
 """Fields of an exported memory that an import does not store."""
-OF_USERS: Final = frozenset({"former_ids", "corrected_by"})
-"""Fields that an import reads only if the memory has a user."""
 OF_PARTS_TOO: Final = (
     *("agent_id", "user_id", "to_agent", "to_project", "to_user", "from_user"),
     *("adopt", "scrub", "restore"),
@@ -206,8 +204,7 @@ class ImportLine(MemoryInput):
     related: RelatedRows | None = None  # its history and sources, as `export` writes them
     related_parts: list[RelatedPart] | None = None
     version: Version | None = None
-    # The next two are read only for a memory with a user.
-    former_ids: Ids | None = None
+    former_ids: Ids | None = None  # read for a memory with a user or with `corrected_by`
     corrected_by: Id | None = None
     session: ImportedSession | None = None
     hints: Hints | None = None
@@ -239,8 +236,6 @@ def _without_read_only(value: object) -> object:
     line = {name: each for name, each in value.items() if name not in READ_ONLY}
     if value.get("user_id") is None and value.get("format") is None:
         line.pop("version", None)  # it had another form before the first format
-    if value.get("user_id") is None:
-        line = {name: each for name, each in line.items() if name not in OF_USERS}
     if line.get("superseded_by") is None:
         if line.get("corrected_by") is None:
             line.pop("superseded_at", None)

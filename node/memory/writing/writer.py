@@ -250,7 +250,7 @@ async def store_batch(
         outcome = outcomes[position]
         if (
             original
-            and original.user_id
+            and (original.user_id or original.corrects)
             and isinstance(outcome, RememberResult)
             and outcome.deduped
         ):

@@ -160,6 +160,7 @@ class Found(NamedTuple):
 
     id: UUID
     is_global: bool
+    superseded_by: MemoryId | None
 
 
 async def find_memories(
@@ -173,7 +174,7 @@ async def find_memories(
     rows = await tx.fetch(
         SQL.find_memories, ids=_raw(ids), in_any_state=in_any_state, **owner._asdict()
     )
-    return {UUID(bytes=name): Found(UUID(bytes=one), is_global) for name, one, is_global in rows}
+    return {UUID(bytes=name): Found(UUID(bytes=one), *state) for name, one, *state in rows}
 
 
 async def find_borrowed(tx: Tx, owner: Owner, ids: Collection[UUID]) -> dict[UUID, UUID | None]:

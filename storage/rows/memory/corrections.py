@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from storage.model import AgentId, Memory, MemoryId, ProjectId
-from storage.postgres.pool import Tx
+from storage.model import AgentId, Memory, MemoryId, ProjectId, may_own
+from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
 from storage.rows.memory import memories
 from storage.users import UserId
@@ -68,7 +68,19 @@ async def verdicts(tx: Tx, ids: Sequence[MemoryId], now: datetime) -> list[Verdi
             row["is_final"],
         )
         for row in await tx.fetch(SQL.verdicts, ids=list(ids), now=now)
+        if not _is_ended_by_its_agent(row)
     ]
+
+
+def _is_ended_by_its_agent(row: Record) -> bool:
+    """Whether it has a final mark that waits for no colleague's correction."""
+    is_final = row["superseded_by"] is not None and not (row["corrected"] or row["replaced"])
+    return is_final and may_own(row["agent_id"], row["superseded_by"])
+
+
+async def removed(tx: Tx, ids: Collection[MemoryId]) -> set[MemoryId]:
+    """Those of the corrections that this node has had, and that were removed."""
+    return {row["id"] for row in await tx.fetch(SQL.removed, ids=list(ids))} if ids else set()
 
 
 async def mark(tx: Tx, marks: Mapping[MemoryId, Mark]) -> None:

@@ -1,5 +1,7 @@
 """The ids that a user's memories had before they moved to another agent or node.
 
+The copy of a general memory keeps its original's id only if a colleague had corrected that.
+
 A memory that an import found equal to a line also has the id that the copy would have had.
 Every copy has one for its line; see `ExportedMemory.line_id`.
 """

@@ -2,6 +2,7 @@
 -- if the successor is of the same agent, and `corrected` otherwise. Any other `superseded_by` is final
 -- here, as for an abandoned turn or a value of a claim that an operation without a source text has replaced.
 -- A name may be a former id of a memory that has moved. Only its home knows that id, so the memory is `replaced` there.
+-- The copy of a memory that a colleague had corrected has a final mark until a correction of it is in force here.
 
 -- name: involved
 -- The successors, and the memories that are marked because of one.
@@ -14,7 +15,7 @@ WHERE (superseded_by IS NOT NULL AND (corrected OR replaced)) OR corrects IS NOT
 -- that name each other, the newer version wins; where marks change versions, the newer memory does.
 -- A claim that announces a change comes into force on its date, unless it is called off first. Another plan ends at once.
 SELECT o.id, o.agent_id, EXISTS (SELECT FROM live_rows l WHERE l.id = o.id OFFSET 0) AS is_live, n.expires_at,
-       o.superseded_by, o.superseded_at, o.replaced,
+       o.superseded_by, o.superseded_at, o.replaced, o.corrected,
        n.id AS successor, CASE WHEN n.id IS NOT NULL THEN greatest(n.created_at, o.created_at, n.starts_at) END AS since,
        coalesce(n.agent_id = o.agent_id OR o.id::bytea <> ALL (n.corrects), false) AS is_own,
        n.id IS NULL AND o.user_id IS NOT NULL AND EXISTS (
@@ -53,7 +54,19 @@ FROM memories o LEFT JOIN LATERAL (
 ) n ON true
 WHERE o.id = ANY (:ids::bytea[] || ARRAY(
       SELECT id::bytea FROM memories WHERE former_ids && :ids::bytea[] AND former_ids IS NOT NULL))
-  AND (o.superseded_by IS NULL OR ((o.corrected OR o.replaced) AND coalesce(o.source_id, '') NOT LIKE 'abandoned:%'));
+  AND (o.superseded_by IS NULL OR (coalesce(o.source_id, '') NOT LIKE 'abandoned:%' AND (
+      o.corrected OR o.replaced OR (
+          n.corrects && o.former_ids AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = o.superseded_by OFFSET 0)))));
+
+-- name: removed
+-- Those of the corrections that were forgotten here, or are deleted or archived under each id that they have.
+SELECT given.id FROM unnest(:ids::bytea[]) AS given (id) CROSS JOIN LATERAL (
+    SELECT bool_and(deleted_at IS NOT NULL OR visibility = 'archived') AS are_hidden FROM (
+        SELECT deleted_at, visibility FROM memories WHERE id = given.id
+        UNION ALL
+        SELECT deleted_at, visibility FROM memories WHERE former_ids @> ARRAY[given.id] AND former_ids IS NOT NULL) m) here
+WHERE here.are_hidden
+   OR EXISTS (SELECT FROM tombstones t WHERE t.memory_id = given.id AND t.cause <> 'supersede' OFFSET 0);
 
 -- name: unnamed
 -- Memories that came here superseded by a live one of their agent, oldest first, with that successor.

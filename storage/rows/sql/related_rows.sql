@@ -159,7 +159,7 @@ FROM ontology_proposals WHERE id = ANY (:ids::bytea[]) ORDER BY id;
 
 -- name: find_memories
 -- An owner's memories that have or had these ids. One that has the id comes last.
-SELECT name, m.id, m.visibility = 'global' FROM (
+SELECT name, m.id, m.visibility = 'global', m.superseded_by FROM (
     SELECT id::bytea AS name, id FROM memories WHERE id = ANY (:ids::bytea[])
     UNION ALL
     SELECT unnest(former_ids), id FROM memories WHERE former_ids && :ids::bytea[] AND former_ids IS NOT NULL OFFSET 0) named

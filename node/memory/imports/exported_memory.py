@@ -5,8 +5,8 @@ repeated import finds it, even if changed or deleted. The id in the file is not 
 a file could contain that of another agent's memory.
 
 The copy of a user's memory keeps the ids that it had as former ids. So when a user moves to another
-node, the corrections that name such an id hold, and so do the ids that programs have saved. A general
-copy is independent of its original, and keeps the ids only if a colleague had corrected it.
+node, the corrections that name such an id hold, and so do the ids that programs have saved.
+A general copy is independent of its original, and keeps the ids only if a colleague corrected that.
 
 An erased agent that is added again has a new id, and so would its copies. So every copy also has a
 former id that depends only on its line and user, of which a removal leaves a mark under the agent's

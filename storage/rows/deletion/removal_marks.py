@@ -196,6 +196,13 @@ async def mark_lines(tx: Tx, removal: Removal, graphs: Sequence[int]) -> None:
     await _add_ids(tx, removal, [(row, each) for row in rows for each in row["ids"]])
 
 
+async def mark_graph_rows(tx: Tx, removal: Removal, ids: Collection[OwnedId]) -> None:
+    """Mark the ids of entities, aliases or proposals that are deleted on purpose."""
+    agents = await tx.fetch(SQL.graph_agents, ids=[*{each.agent_id for each in ids}])
+    by_id = {row["agent_id"]: row for row in agents}
+    await _add_ids(tx, removal, [(by_id[agent], one) for agent, one in ids if agent in by_id])
+
+
 async def _add_ids(tx: Tx, removal: Removal, ids: Sequence[tuple[Record, MemoryId]]) -> None:
     owners = [(removal.marks_of(row), memory_id) for row, memory_id in ids]
     marks = [(owner.memory(memory_id), owner.agent()) for owner, memory_id in owners]

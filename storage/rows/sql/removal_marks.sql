@@ -46,6 +46,10 @@ SELECT id_mark FROM erased_imports WHERE id_mark = ANY (:marks::bytea[]);
 -- The names of those agents that this node hosts.
 SELECT agent_id, name FROM agents WHERE agent_id = ANY (:ids::bytea[]);
 
+-- name: graph_agents
+-- Those agents that this node hosts, as the owners of marks that hold for all their users.
+SELECT agent_id, name AS agent, NULL::text AS user_id FROM agents WHERE agent_id = ANY (:ids::bytea[]);
+
 -- name: sessions
 -- The owners and keys of these sessions.
 SELECT a.name AS agent, s.user_id, s.key FROM sessions s JOIN agents a ON a.agent_id = s.agent_id

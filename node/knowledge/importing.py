@@ -1,8 +1,10 @@
 """Stores the history and the graph rows of an export or a move, after their memories.
 
-A row is left out if a memory that it comes from is not here, and no stored row is changed. An agent
-that moves keeps its ids. In an import, a row gets the id of a copy, as a memory does, unless the
-graph has it already: under its own id, or as an entity, aspect or link with the same name.
+A row is left out if a memory that it comes from is not here, or if it was removed here since
+the export. No stored row is changed.
+
+An agent that moves keeps its ids. In an import, a row gets the id of a copy, as a memory does,
+unless the graph has it already: under its own id, or as an entity, aspect or link of that name.
 """
 
 from __future__ import annotations
@@ -20,14 +22,24 @@ from node.memory.imports.exported_memory import ExportedMemory, check_line
 from node.memory.settings import Quotas
 from node.memory.writing.drafts import pop_suppressed
 from storage.content import normalize
-from storage.model import MemoryId
+from storage.model import MemoryId, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows.deletion import earlier_rows, tombstones, user_scopes
+from storage.rows.deletion import earlier_rows, removal_marks, tombstones, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
+from storage.rows.deletion.removal_marks import OwnedId
 from storage.rows.deletion.scopes import Epochs
 from storage.rows.knowledge import graphs, related_rows
 from storage.rows.knowledge.graphs import OpenGraphs
-from storage.rows.knowledge.related import ID, Claim, Event, Related, Row, Source, supported
+from storage.rows.knowledge.related import (
+    ID,
+    Claim,
+    Event,
+    Related,
+    Row,
+    Source,
+    supported,
+    without,
+)
 from storage.rows.knowledge.related_rows import Owner
 from storage.rows.memory import corrections, memories
 
@@ -105,7 +117,9 @@ async def store_imported(
             is_new = await graphs.add_line(tx, opened.current, line.line_id(owner.user_id))
             if is_new:  # else it may have been restored on purpose
                 await check_line(tx, context.node, line, owner)
-        return await _store(tx, context, _Names(owner, keeps_ids=False), opened, given)
+        names = _Names(owner, keeps_ids=False)
+        rows = without(given, await _removed(tx, context, names, given, line))
+        return await _store(tx, context, names, opened, rows)
 
     context.db.check_space()
     return await context.publisher.commit(work)
@@ -119,6 +133,24 @@ async def store_moved(
     if not await earlier_rows.refusals(tx, context.node.scopes.handle_key, [origin]):
         opened = await _open_graphs(tx, context, owner, epochs, given, confined=False)
         await _store(tx, context, _Names(owner, keeps_ids=True), opened, given)
+
+
+async def _removed(
+    tx: Tx, context: WriteContext, names: _Names, given: Related, line: ExportedMemory | None
+) -> set[UUID]:
+    """The rows that were deleted or archived here, or whose copies were deleted."""
+    if not given.changes_graph:
+        return set()
+    parents = [*given.entities, *given.aspects, *given.links]
+    ids = {row.id for kind in ("entities", "aliases", "proposals") for row in getattr(given, kind)}
+    origins = [x.id for x, _ in line.epochs if x.kind is ScopeKind.AGENT] if line else []
+    owned = {OwnedId(names.owner.agent_id, names.copy(each).bytes): each for each in ids}
+    owned |= {OwnedId(agent_id, each.bytes): each for agent_id in origins for each in ids}
+    removed = {owned[x] for x in await removal_marks.removed_ids(tx, context.node.mark_keys, owned)}
+    for agent_id in origins:
+        active = [row.id for row in parents if row.archived_at is None]
+        removed |= await related_rows.archived(tx, agent_id, active)
+    return removed
 
 
 async def _unsuppressed(context: WriteContext, events: list[Event]) -> list[Event]:

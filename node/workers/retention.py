@@ -63,7 +63,7 @@ from storage.health import TaskKind
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import removal_marks
-from storage.rows.knowledge import tasks
+from storage.rows.knowledge import related_rows, tasks
 from storage.rows.local import node_state
 from storage.rows.maintenance import logged_recalls, retention
 from storage.rows.maintenance.cohorts import Coverage
@@ -562,6 +562,8 @@ class Retention:
         rows = await memories.by_ids(tx, await tasks.texts(tx, due), lock=True)
         live = [row for row in rows if row.deleted_at is None]
         await expire_rows(tx, self._node, self._context.derivations, live, actor="retention")
+        owned = await related_rows.owned_entities(tx, due)
+        await removal_marks.mark_graph_rows(tx, self._node.removal(), owned)
         await tasks.delete(tx, due)
         return len(due)
 

@@ -11,8 +11,8 @@ from node.api.results import Result
 from node.api.route import Route
 from storage.errors import Conflict
 from storage.postgres.pool import Tx
-from storage.rows.deletion import graph_removals, user_scopes
-from storage.rows.knowledge import graphs
+from storage.rows.deletion import graph_removals, removal_marks, user_scopes
+from storage.rows.knowledge import graphs, related_rows
 from storage.rows.privacy import holds
 from storage.user_scope import scopes_of_user
 
@@ -52,6 +52,8 @@ async def forget_user_graph(call: Call, given: UserGraphInput) -> ForgottenGraph
         own = await graphs.own(tx, viewer)
         if await graphs.are_held(tx, own, handles):
             raise Conflict("the user has data under a legal hold")
+        rows = await related_rows.owned_in_graphs(tx, own)
+        await removal_marks.mark_graph_rows(tx, context.node.removal(), rows)
         return await graph_removals.empty(tx, own)
 
     return ForgottenGraph(await context.publisher.commit(work))

@@ -391,6 +391,20 @@ def _check_json(text: str, kind: type, name: str) -> None:
         raise ValueError(f"{name} is not the text of a JSON {'list' if kind is list else 'object'}")
 
 
+def without(given: Related, removed: Set[UUID]) -> Related:
+    """The rows that neither have one of these ids nor depend on a row that does."""
+    gone = {*removed}
+    parents = [*given.entities, *given.aspects, *given.links]
+    while more := {x.id for x in parents if x.id not in gone and not gone.isdisjoint(x.parents())}:
+        gone |= more
+
+    def is_kept(row: Row) -> bool:
+        is_gone = isinstance(row, Archivable | Alias | Proposal) and row.id in gone
+        return not is_gone and gone.isdisjoint(row.parents())
+
+    return Related(**{name: [*filter(is_kept, rows)] for name, rows in given.kinds().items()})
+
+
 def supported(given: Related, memories: Set[UUID], known: Set[UUID]) -> Related:
     """The rows that would be left if all memories but these were forgotten.
 

@@ -16,6 +16,7 @@ from msgspec import structs
 from storage.model import AgentId, MemoryId, ProjectId, Viewer
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import Query, load
+from storage.rows.deletion.removal_marks import OwnedId
 from storage.rows.deletion.scopes import Epochs
 from storage.rows.knowledge import graphs, hints
 from storage.rows.knowledge.related import Related, Row
@@ -193,6 +194,22 @@ async def follow_borrowed(tx: Tx, copies: Mapping[MemoryId, MemoryId]) -> None:
 async def find_rows(tx: Tx, own: Sequence[int], ids: Collection[UUID]) -> set[UUID]:
     """Those of the ids that a row of these graphs has, other than a claim or an assertion."""
     return {UUID(bytes=one) for (one,) in await tx.fetch(SQL.find_rows, graphs=own, ids=_raw(ids))}
+
+
+async def owned_entities(tx: Tx, ids: Sequence[bytes]) -> list[OwnedId]:
+    """Entities with their agents."""
+    return [OwnedId(*row) for row in await tx.fetch(SQL.owned_entities, ids=list(ids))]
+
+
+async def owned_in_graphs(tx: Tx, ids: Sequence[int]) -> list[OwnedId]:
+    """The entities and proposals of graphs, with their agents."""
+    return [OwnedId(*row) for row in await tx.fetch(SQL.owned_in_graphs, graphs=ids)]
+
+
+async def archived(tx: Tx, agent_id: AgentId, ids: Collection[UUID]) -> set[UUID]:
+    """Those of an agent's entities, aspects and links that an operation has archived."""
+    rows = await tx.fetch(SQL.archived, agent_id=agent_id, ids=_raw(ids))
+    return {UUID(bytes=one) for (one,) in rows}
 
 
 async def find_equal(tx: Tx, own: Sequence[int], kind: str, rows: Sequence[Any]) -> dict[int, UUID]:

@@ -199,14 +199,43 @@ SELECT id FROM (
     UNION ALL SELECT id, graph_id FROM ontology_proposals WHERE id = ANY (:ids::bytea[]) OFFSET 0) r
 WHERE graph_id = ANY (:graphs::integer[]);
 
+-- name: owned_entities
+-- Entities with their agents.
+SELECT g.agent_id, e.id FROM entities e JOIN graphs g USING (graph_id) WHERE e.id = ANY (:ids::bytea[]);
+
+-- name: owned_in_graphs
+-- The entities and proposals of graphs, with their agents.
+SELECT g.agent_id, r.id FROM graphs g CROSS JOIN LATERAL (
+    SELECT id::bytea FROM entities WHERE graph_id = g.graph_id
+    UNION ALL SELECT id FROM ontology_proposals WHERE graph_id = g.graph_id) r
+WHERE g.graph_id = ANY (:graphs::integer[]);
+
+-- name: archived
+-- Those of an agent's entities, aspects and links that were archived by themselves, and not by a merge or with a source.
+SELECT r.id FROM (
+    SELECT id::bytea, graph_id FROM entities
+    WHERE id = ANY (:ids::bytea[]) AND archived_at IS NOT NULL AND coalesce(archive_reason, '') NOT LIKE 'Merged into %'
+    UNION ALL SELECT id, graph_id FROM entity_aspects
+    WHERE id = ANY (:ids::bytea[]) AND archived_at IS NOT NULL AND coalesce(archive_reason, '') NOT LIKE 'Merged into %'
+    UNION ALL SELECT id, graph_id FROM entity_dependencies
+    WHERE id = ANY (:ids::bytea[]) AND archived_at IS NOT NULL AND archive_reason IS NULL OFFSET 0) r
+JOIN graphs g USING (graph_id) WHERE g.agent_id = :agent_id;
+
 -- name: equal_entities
--- For each active entity, an active one with its name and type.
+-- For each active entity, an active one with its name and type, or else one that was archived after its last change.
 SELECT r.place, e.id
-FROM unnest(:canonical_name::text[], :entity_type::text[], :archived_at::timestamptz[])
-     WITH ORDINALITY AS r (canonical_name, entity_type, archived_at, place)
-CROSS JOIN LATERAL (SELECT id FROM entities e
-                    WHERE graph_id = ANY (:graphs::integer[]) AND e.canonical_name = r.canonical_name
-                      AND e.entity_type = r.entity_type AND e.archived_at IS NULL LIMIT 1) e
+FROM unnest(:canonical_name::text[], :entity_type::text[], :archived_at::timestamptz[], :updated_at::timestamptz[])
+     WITH ORDINALITY AS r (canonical_name, entity_type, archived_at, updated_at, place)
+CROSS JOIN LATERAL (
+    SELECT id FROM (
+        SELECT id, archived_at FROM entities e
+        WHERE graph_id = ANY (:graphs::integer[]) AND e.canonical_name = r.canonical_name
+          AND e.entity_type = r.entity_type AND e.archived_at IS NULL
+        UNION ALL
+        SELECT id, archived_at FROM entities e
+        WHERE graph_id = ANY (:graphs::integer[]) AND e.canonical_name = r.canonical_name
+          AND e.entity_type = r.entity_type AND e.archived_at IS NOT NULL AND e.archived_at > r.updated_at) named
+    ORDER BY archived_at DESC NULLS FIRST LIMIT 1) e
 WHERE r.archived_at IS NULL;
 
 -- name: equal_aspects

@@ -95,6 +95,60 @@ async def test_an_agent_does_not_get_back_what_it_forgot_since_its_export(edge: 
     assert await giver.answers() == before
 
 
+async def remove(edge: Edge, agent: Caller, kind: str) -> None:
+    edge.world.now[0] += timedelta(seconds=1)
+    if kind == "entity":
+        await agent.change("archive_entity", entity="Harbour")
+    elif kind == "alias":
+        (alias,) = (await agent("list_aliases", entity="Harbour"))["items"]
+        await agent.change("archive_entity_alias", entity="Harbour", alias_id=alias["id"])
+    elif kind == "link":
+        (link,) = (await agent("list_links", entity="Drugco"))["items"]
+        await agent.change("archive_link", link=link["id"])
+    elif kind == "task":
+        await agent.change("finish_task", entity="Paint the hull")
+    else:
+        await agent("forget_user_graph")
+    edge.world.pass_time(days=4_000)  # the log of operations is gone too
+    await edge.world.retention().sweep()
+
+
+@pytest.mark.parametrize("kind", ["entity", "alias", "link", "task", "graph"])
+@pytest.mark.parametrize(
+    ("remover", "importer"), [("giver", "giver"), ("taker", "taker"), ("giver", "taker")]
+)
+async def test_what_was_removed_from_a_graph_stays_out(
+    edge: Edge, kind: str, remover: str, importer: str
+) -> None:
+    giver, _ = await agents(edge)
+    await giver.change("create_entity", name="Harbour")
+    await giver.change("create_entity_alias", entity="Harbour", alias="Port")
+    await giver.change("create_link", **LINK)
+    until = (edge.world.now[0] + timedelta(days=1)).isoformat()
+    await giver.change("set_task", entity="Paint the hull", retention_until=until)
+    lines = await giver.export()
+    removing, importing = (Caller(edge.services, name, "ann") for name in (remover, importer))
+    await removing.take(lines)
+    before = await removing.answers()
+    await remove(edge, removing, kind)
+    expected = await removing.answers()
+    assert expected != before
+    for _ in range(2):
+        assert not errors(await importing.take(lines))
+        assert await importing.answers() == expected
+
+
+async def test_an_entity_stays_out_once_the_equal_one_that_it_found_is_archived(edge: Edge) -> None:
+    giver, taker = await agents(edge)
+    for agent in (giver, taker):
+        await agent.change("create_entity", name="Harbour")
+    lines = await giver.export()
+    await taker.take(lines)
+    await remove(edge, taker, "entity")
+    await taker.take(lines)
+    assert await taker.names() == []
+
+
 @pytest.mark.slow
 async def test_the_graph_of_an_erased_user_stays_out(served: Edge) -> None:
     giver, taker = await agents(served)

@@ -1084,8 +1084,8 @@ class ExplainedCertificate(Record, frozen=True, kw_only=True):
 class ExportLine(Record, frozen=True, kw_only=True):
     """An exported memory. `agent_id` and `project` are ids, since names can be reused.
 
-    A line of the `kind` `related` is no memory: it has rows of the knowledge graph or of a long
-    history, and its `content` only counts them.
+    A line of the `kind` `related` is no memory. It has `related_parts` for which no memory's line
+    has room, or those of an agent or user without memories.
     """
 
     id: str
@@ -1128,6 +1128,7 @@ class ExportLine(Record, frozen=True, kw_only=True):
     corrects: list[str] | None = None
     corrected_by: str | None = None
     related: dict[str, Any] | None = None
+    related_parts: list[dict[str, Any]] | None = None
     user_id: str | None = None
     node: str | None = None
 
@@ -1213,7 +1214,7 @@ class FailedJob(Record, frozen=True, kw_only=True):
 
 
 class FailedLine(Record, frozen=True, kw_only=True):
-    """A line that was not stored."""
+    """A line that was not stored, or not with all its `related_parts`."""
 
     error: str
     code: str
@@ -1558,6 +1559,7 @@ class ImportLine(TypedDict, total=False):
     superseded_at: datetime | date | str
     corrects: Sequence[str]
     related: Mapping[str, Any]
+    related_parts: Sequence[RelatedPart]
     version: str
     former_ids: Sequence[str]
     corrected_by: str
@@ -2802,6 +2804,21 @@ class RelatedMemory(Record, frozen=True, kw_only=True):
 
     id: str
     content: str
+
+
+class RelatedPart(TypedDict, total=False):
+    """Rows of a knowledge graph or of a long history, as `export` writes them.
+
+    They belong to the agent and the user of their line, and are stored after its memory, even if
+    that is refused or known already.
+    """
+
+    id: Required[str]
+    project: str
+    epochs: Required[Sequence[int]]
+    version: Required[str]
+    continued_at: datetime | date | str
+    rows: Required[Mapping[str, Any]]
 
 
 class Reloaded(Record, frozen=True, kw_only=True):

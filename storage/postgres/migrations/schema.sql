@@ -2722,6 +2722,8 @@ CREATE INDEX embeddings_cluster ON public.embeddings USING btree (cluster_id);
 
 CREATE INDEX embeddings_project ON public.embeddings USING btree (project_id);
 
+CREATE INDEX entities_archived ON public.entities USING btree (graph_id, canonical_name) WHERE (archived_at IS NOT NULL);
+
 CREATE INDEX entities_graph ON public.entities USING btree (graph_id);
 
 CREATE INDEX entities_merged ON public.entities USING btree (archive_reason) WHERE (archive_reason IS NOT NULL);

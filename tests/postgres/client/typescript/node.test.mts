@@ -64,6 +64,18 @@ test("a session takes a whole history with a large photo, once", async () => {
   assert.deepEqual((await fay.listSessions()).sessions, []);
 });
 
+test("the lines of an export are memories, and carry the graph", async () => {
+  for (const name of ["giver", "taker"]) await memory.api.putAgent({ name });
+  const giver = new Mnemesh({ agent: "giver" });
+  const taker = new Mnemesh({ agent: "taker" });
+  await giver.remember("The harbour closes at six");
+  await giver.api.changeOntology({ operation: "create_entity", payload: { name: "Lighthouse" } });
+  const lines = await giver.api.exportMemories();
+  assert.deepEqual(lines.map((line) => line.content), ["The harbour closes at six"]);
+  await taker.api.importMemories({ lines: lines.map((line) => ({ ...line, to_agent: "taker", adopt: true })) });
+  assert.deepEqual((await taker.api.listEntities()).items.map((each) => each.entity.name), ["Lighthouse"]);
+});
+
 test("lines, lists, objects and texts travel in the form of their route", async () => {
   await memory.api.putAgent({ name: "archive" });
   const archive = new Mnemesh({ agent: "archive" });

@@ -17,7 +17,7 @@ from node.knowledge.payload import Payload
 from node.memory.context import WriteContext
 from node.memory.soft_delete import supersede_rows
 from node.memory.superseding import marks
-from node.memory.superseding.replacement import replace_claims
+from node.memory.superseding.replacement import make_reversible, replace_claims
 from node.memory.writing.writer import insert_rows
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
@@ -207,7 +207,7 @@ class BatchRows:
     async def replace_claims(
         self, ids: Sequence[MemoryId], successor: MemoryId, actor: str
     ) -> list[MemoryId]:
-        """`supersede` for as long as the successor exists; returns those that have ended."""
+        """`supersede` from when the successor holds; returns those that have ended."""
         await self.write()
         await replace_claims(self.tx, self.context, ids, successor, actor)
         rows = await memories.by_ids(self.tx, ids)
@@ -260,6 +260,7 @@ class BatchRows:
                 mark = Mark(successors[row.id], self.context.now())
                 await marks.pass_on(tx, self.context, row, mark, actor)
             await supersede_rows(tx, self.context.node, rows, successors, actor=actor)
+            await make_reversible(tx, successors)
         await entity_links.put(tx, graph, new.links.values())
 
     async def _added(self) -> None:

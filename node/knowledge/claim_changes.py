@@ -490,7 +490,7 @@ async def _end(
     ids: Sequence[MemoryId],
     successor: MemoryId,
 ) -> Sequence[MemoryId]:
-    """Supersede claims; returns those that have ended. What a text says can be forgotten again."""
+    """Supersede claims; returns those that have ended. Only the plain case can be batched."""
     if change.source is None and _period_of(given)[0] is None:
         return await change.supersede(ids, successor)
     return await change.replace_claims(ids, successor)

@@ -309,7 +309,7 @@ class OntologyChange:
         return memory.id
 
     async def supersede(self, ids: Sequence[MemoryId], successor: MemoryId) -> Sequence[MemoryId]:
-        """Supersede current memories by another one; returns `ids`."""
+        """Supersede current memories at once, until the successor is removed; returns `ids`."""
         if ids:
             await self.rows.supersede(ids, successor, self.actor)
             self.texts.update(ids)
@@ -319,10 +319,7 @@ class OntologyChange:
     async def replace_claims(
         self, ids: Sequence[MemoryId], successor: MemoryId
     ) -> Sequence[MemoryId]:
-        """`supersede` as a correction does; returns those of the claims that have ended already.
-
-        They end once the successor holds, and return if it is forgotten.
-        """
+        """`supersede` once the successor holds; returns the claims that have ended already."""
         ended = await self.rows.replace_claims(ids, successor, self.actor) if ids else []
         self.texts.update(ids)
         self.new.drop(ended)

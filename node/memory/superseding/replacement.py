@@ -6,7 +6,7 @@ nothing back. `marks.py` derives from these names which memories are current.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -38,6 +38,8 @@ MAX_INHERITED: Final = 64
 """How far back a successor names the earlier memories of its own agent."""
 NO_ROLES: Final = frozenset({DEFAULT_TYPE, "turn", "summary"})
 """Types that say where a text is from, not what it is for."""
+STATED: Final = "ontology"
+"""The source type of claims and assertions."""
 
 
 async def lock_replaced(
@@ -167,20 +169,48 @@ async def replace_claims(
 
     It gets no new version, since peers are sent a withdrawal of each claim that ends.
     """
-    new, *earlier = await _locked_in_order(tx, [successor, *ids])
-    inherited = await memories.by_ids(tx, [name for row in earlier for name in row.corrects])
-    # A plan that is called off before its date has replaced nothing.
-    ended = [x for x in inherited if x.superseded_at and x.superseded_at <= new.created_at]
-    ended.sort(key=lambda row: row.first_hlc, reverse=True)
-    names = tuple(dict.fromkeys((*new.corrects, *ids, *(x.id for x in ended[:MAX_INHERITED]))))
-    await corrections.set_names(tx, successor, names)
-    tx.changes.marked.add(successor)  # the index reads the names from its row
+    await _name_claims(tx, {successor: ids})
     await apply(tx, context, ids, actor)
 
 
-async def _locked_in_order(tx: Tx, ids: Sequence[MemoryId]) -> list[Memory]:
-    rows = {row.id: row for row in await memories.by_ids(tx, ids, lock=True)}
-    return [rows[each] for each in ids]
+async def make_reversible(tx: Tx, successors: Mapping[MemoryId, MemoryId]) -> None:
+    """Let claims and assertions that others have just superseded return when those are removed.
+
+    One that has ended with its source text, and so has a text as its successor, follows its source.
+    """
+    rows = {
+        row.id: row for row in await memories.by_ids(tx, [*{*successors, *successors.values()}])
+    }
+    ended: dict[MemoryId, list[MemoryId]] = {}
+    marks = {}
+    for old, new in successors.items():
+        if rows[old].source_type == STATED and new in rows and rows[new].source_type == STATED:
+            ended.setdefault(new, []).append(old)
+            marks[old] = Mark(new, rows[old].superseded_at, is_own=True)
+    if ended:
+        await _name_claims(tx, ended)
+        await corrections.mark(tx, marks)
+
+
+async def _name_claims(tx: Tx, ended: Mapping[MemoryId, Sequence[MemoryId]]) -> None:
+    """Let each successor name these claims and what they have replaced; the oldest comes first."""
+    involved = {*ended, *(one for ids in ended.values() for one in ids)}
+    rows = {row.id: row for row in await memories.by_ids(tx, [*involved], lock=True)}
+    named = {name for row in rows.values() for name in row.corrects} - involved
+    rows |= {row.id: row for row in await memories.by_ids(tx, [*named])}
+    names: dict[MemoryId, tuple[MemoryId, ...]] = {}
+    for successor, ids in ended.items():
+        new = rows[successor]
+        inherited: set[MemoryId] = set()
+        for old in (rows[each] for each in ids):
+            until = old.superseded_at or new.created_at
+            earlier = (rows[x] for x in names.get(old.id, old.corrects) if x in rows)
+            # A plan that is called off before its date has replaced nothing.
+            inherited |= {x.id for x in earlier if x.superseded_at and x.superseded_at <= until}
+        inherited.discard(successor)
+        latest = sorted(inherited, key=lambda each: rows[each].first_hlc, reverse=True)
+        names[successor] = tuple(dict.fromkeys((*new.corrects, *ids, *latest[:MAX_INHERITED])))
+    await corrections.set_all_names(tx, names)
 
 
 async def release(tx: Tx, context: WriteContext, old: Memory) -> None:
@@ -206,6 +236,9 @@ async def _adopt(tx: Tx, successor: MemoryId, ids: Sequence[MemoryId]) -> None:
     rows = await memories.by_ids(tx, [successor, *ids], lock=True)
     rows = [row for row in rows if row.superseded_by == successor]
     for new in await memories.lock_live(tx, [successor]):
+        if all(row.source_type == STATED for row in [new, *rows]):
+            await make_reversible(tx, {row.id: successor for row in rows})
+            continue
         names = await _names(tx, new, [Predecessor.of(row, new.agent_id) for row in rows])
         await corrections.set_names(tx, successor, names)
         marks = {row.id: Mark(successor, row.superseded_at, is_own=True) for row in rows}

@@ -110,8 +110,14 @@ async def confirm_arrived(tx: Tx, rows: Sequence[Memory]) -> None:
 
 async def set_names(tx: Tx, memory_id: MemoryId, names: Sequence[MemoryId]) -> None:
     """Change what a memory names, without a new version."""
-    await tx.execute(SQL.set_names, id=memory_id, names=list(names) or None)
-    tx.changes.marked.add(memory_id)
+    await set_all_names(tx, {memory_id: names})
+
+
+async def set_all_names(tx: Tx, names: Mapping[MemoryId, Sequence[MemoryId]]) -> None:
+    """`set_names` for several memories in one round trip."""
+    rows = [{"id": memory_id, "names": [*each] or None} for memory_id, each in names.items()]
+    await tx.executemany(SQL.set_names, rows)
+    tx.changes.marked.update(names)  # the index reads the names from their rows
 
 
 async def earlier_versions(
@@ -120,6 +126,16 @@ async def earlier_versions(
     """The memories of any agent that these have superseded, also in several steps."""
     rows = await tx.fetch(SQL.earlier_versions, ids=list(ids)) if ids else []
     return [row["id"] for row in rows if with_derived or not row["is_derived"]]
+
+
+async def superseded_only_by(
+    tx: Tx, ids: Sequence[MemoryId], gone: Sequence[MemoryId], now: datetime
+) -> list[MemoryId]:
+    """Those of `ids` that are current again once the memories `gone` are removed."""
+    if not ids:
+        return []
+    rows = await tx.fetch(SQL.superseded_only_by, ids=list(ids), gone=list(gone), now=now)
+    return [row["id"] for row in rows]
 
 
 async def own_successors(tx: Tx, memory: Memory) -> list[MemoryId]:

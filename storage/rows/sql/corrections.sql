@@ -1,6 +1,6 @@
 -- A successor's `corrects` names the memories that it replaces. One of those is `replaced` on its home
 -- if the successor is of the same agent, and `corrected` otherwise. Any other `superseded_by` is final
--- here, as for an abandoned turn or a value of a claim that an operation without a source text has replaced.
+-- here, as for an abandoned turn or a claim that has ended with its source text.
 -- A name may be a former id of a memory that has moved. Only its home knows that id, so the memory is `replaced` there.
 -- The copy of a memory that a colleague had corrected has a final mark until a correction of it is in force here.
 
@@ -10,7 +10,8 @@ SELECT id, corrects, corrected OR replaced AS is_marked FROM memories
 WHERE (superseded_by IS NOT NULL AND (corrected OR replaced)) OR corrects IS NOT NULL;
 
 -- name: verdicts
--- For each memory that has or had one of these ids, the present mark and the oldest successor in force. A colleague's
+-- For each memory that has or had one of these ids, the present mark and the oldest successor in force; one that
+-- is older than the memory, such as a restored value of a claim, comes last. A colleague's successor
 -- counts only while it is shared, and on the memory's home only if the author can read it or has retired. Of two memories
 -- that name each other, the newer version wins; where marks change versions, the newer memory does.
 -- A claim that announces a change comes into force on its date, unless it is called off first. Another plan ends at once.
@@ -25,7 +26,7 @@ FROM memories o LEFT JOIN LATERAL (
     FROM (SELECT s.id, s.created_at, s.first_hlc, s.former_ids FROM (
               SELECT id, created_at, first_hlc, former_ids FROM memories
               WHERE corrects && array_prepend(o.id::bytea, o.former_ids) AND corrects IS NOT NULL AND id <> o.id OFFSET 0) s
-          ORDER BY s.created_at, s.first_hlc, s.id OFFSET 0) s
+          ORDER BY s.created_at < o.created_at, s.created_at, s.first_hlc, s.id OFFSET 0) s
     CROSS JOIN LATERAL (
         SELECT c.id, c.agent_id, c.created_at, c.expires_at, c.corrects, c.superseded_at FROM live_rows c
         WHERE c.id = s.id AND c.user_id IS NOT DISTINCT FROM o.user_id
@@ -50,7 +51,7 @@ FROM memories o LEFT JOIN LATERAL (
           AND NOT EXISTS (SELECT FROM entity_attributes b WHERE b.id = o.id AND first_moment(b.holds_from) > c.created_at)
     ) plan ON true
     WHERE plan.starts_at IS NULL OR plan.starts_at <= least(:now, c.superseded_at)
-    ORDER BY s.created_at, s.first_hlc, s.id LIMIT 1
+    ORDER BY s.created_at < o.created_at, s.created_at, s.first_hlc, s.id LIMIT 1
 ) n ON true
 WHERE o.id = ANY (:ids::bytea[] || ARRAY(
       SELECT id::bytea FROM memories WHERE former_ids && :ids::bytea[] AND former_ids IS NOT NULL))
@@ -74,7 +75,7 @@ WHERE here.are_hidden
 SELECT o.id, o.superseded_by
 FROM (SELECT * FROM memories WHERE superseded_by IS NOT NULL OR corrects IS NOT NULL OFFSET 0) o
 WHERE o.superseded_by IS NOT NULL AND NOT o.corrected AND NOT o.replaced AND o.kind = 'cell'
-  AND coalesce(o.source_type, '') NOT IN ('ontology', 'consolidation', 'store-item')
+  AND coalesce(o.source_type, '') NOT IN ('consolidation', 'store-item')
   AND coalesce(o.source_id, '') NOT LIKE 'abandoned:%'
   AND EXISTS (SELECT FROM live_rows c
               WHERE c.id = o.superseded_by AND c.id <> o.id AND c.agent_id = o.agent_id
@@ -108,6 +109,16 @@ WITH RECURSIVE chain (id) AS (
 SELECT id, EXISTS (SELECT FROM derived_memories d WHERE d.memory_id = c.id OFFSET 0) AS is_derived
 FROM (SELECT id FROM chain EXCEPT SELECT unnest((SELECT :ids::bytea[]))) c
 WHERE NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = c.id OFFSET 0);
+
+-- name: superseded_only_by
+-- Those of the live memories that are current again once `gone` are removed.
+SELECT o.id FROM memories o
+WHERE o.id = ANY (:ids::bytea[]) AND o.id <> ALL (:gone::bytea[]) AND (o.corrected OR o.replaced)
+  AND EXISTS (SELECT FROM live_rows l WHERE l.id = o.id OFFSET 0)
+  AND NOT EXISTS (
+      SELECT FROM live_rows c
+      WHERE c.corrects @> ARRAY[o.id::bytea] AND c.corrects IS NOT NULL AND c.id <> ALL (:gone::bytea[])
+        AND c.visibility <> 'archived' AND (c.expires_at IS NULL OR c.expires_at > :now) OFFSET 0);
 
 -- name: own_successors
 -- The memories of an agent that name one, deleted ones included.

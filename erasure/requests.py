@@ -147,6 +147,7 @@ class ErasureStatus:
     kind: str | None = None  # of the scope
     found_nothing: bool = False  # neither here nor on a peer that has answered
     confirmed: bool | None = None  # see `progress.is_confirmed`; None without an erasure
+    current_again: tuple[MemoryId, ...] = ()  # what a new selection had replaced and leaves
     # Only for a user, and only once the node and its members were searched for the id:
     complete: bool | None = None  # without leftovers; None if `confirmed` is
     leftovers: tuple[Leftover, ...] | None = None

@@ -19,6 +19,7 @@ import msgspec
 from erasure import tombstone
 from erasure.erasure_context import ErasureContext
 from erasure.offline import hashes
+from erasure.reach import reach_of
 from erasure.tombstone import NoSigningKey, SignedTombstone
 from storage.errors import Conflict, InvalidInput
 from storage.identity import clock, records
@@ -82,14 +83,14 @@ async def give_consent(
 ) -> SelectionConsent:
     """Let a peer erase those of `ids` whose home is here and whose project is one of `within`.
 
-    The memories are unchanged until the peer's fence and notice arrive. Idempotent. Raises
-    NoSigningKey.
+    The erasure also covers their `Reach`, which the peer cannot know. The memories are unchanged
+    until the peer's fence and notice arrive. Idempotent. Raises NoSigningKey.
     """
-    rows = [
-        row
-        for row in await memories.by_ids(tx, ids, lock=True)
-        if row.origin_node == ctx.node.node_id and row.project_id in within
-    ]
+
+    def may_erase(row: Memory) -> bool:
+        return row.origin_node == ctx.node.node_id and row.project_id in within
+
+    rows = [*filter(may_erase, await memories.by_ids(tx, ids, lock=True))]
     owners = await logged_recalls.owners(tx, ids)
     queries = [one for one, (_, project_id) in owners.items() if project_id in within]
     found = len(rows) + len(queries)
@@ -100,7 +101,8 @@ async def give_consent(
         _sign(ctx, row, project_id, stamp_of(row))
         for row, project_id in await _shared(tx, ctx, rows)
     ]
-    chosen = [*(row.id for row in rows), *queries]
+    reach = await reach_of(tx, rows, may_erase, lock=False)
+    chosen = [*(row.id for row in reach.rows + reach.derived if may_erase(row)), *queries]
     await tombstones.select_memories(tx, chosen, erasure_of(ctx, scope))
     return SelectionConsent(found=found, tombstones=tuple(each.wire for each in signed))
 
@@ -326,9 +328,10 @@ async def store_fence(
 async def tombstone_unnamed(
     tx: Tx, ctx: ErasureContext, fence: Fence, rows: Sequence[Memory]
 ) -> None:
-    """Tombstone memories of an erasure that this node shared too late for the fence to cover them.
+    """Tombstone memories of an erasure that its fence does not name.
 
-    Peers with a copy get an ordinary tombstone.
+    They are private, were shared too late, or go with a listed one. Peers with a copy get an
+    ordinary tombstone.
     """
     node = ctx.node
     now = ctx.node.wall()

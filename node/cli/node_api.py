@@ -324,13 +324,18 @@ def unless_refused(request: Callable[[], Any]) -> Any:
         return None
 
 
-def error_text(response: httpx.Response) -> str:
-    """The error of a refused request, with a hint for a missing token or agent."""
+def problem_of(response: httpx.Response) -> dict[str, Any]:
+    """The JSON object of a refusal; empty if it has none."""
     try:
         body = response.json()
     except ValueError:
-        body = {}
-    problem = body if isinstance(body, dict) else {}
+        return {}
+    return body if isinstance(body, dict) else {}
+
+
+def error_text(response: httpx.Response) -> str:
+    """The error of a refused request, with a hint for a missing token or agent."""
+    problem = problem_of(response)
     text = str(problem.get("error") or problem.get("status") or f"HTTP {response.status_code}")
     if response.status_code == 401:
         text += (

@@ -2,9 +2,8 @@
 
 All functions change only memories of the given agent and of the user that it acts for.
 
-Removing a memory makes those current again that it has replaced. A user cannot see those, and would
-be surprised to find her former address in place of the one that she had forgotten. So forgetting a
-user's memory also forgets its earlier versions; the rest stay superseded, see `marks.py`.
+Removing a memory makes those current again that it has replaced. But forgetting a user's memory
+takes its earlier versions along, see `erasure/reach.py`; the rest stay superseded, see `marks.py`.
 """
 
 from __future__ import annotations
@@ -13,11 +12,11 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
-import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
 from erasure import tombstone
+from erasure.reach import Reach, reach_of, removable, repetitions
 from erasure.tombstone import ForgetResult
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
@@ -25,7 +24,6 @@ from node.memory.imports.decisions import marks_to_keep
 from node.memory.soft_delete import delete_again, soft_delete_rows
 from node.memory.undelete import undelete_derived
 from node.memory.writing.versions import revise
-from storage.conversations import TURN
 from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
 from storage.items.values import ITEM
@@ -40,7 +38,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
-from storage.rows.memory import corrections, history, imported, memories, memory_lists, sessions
+from storage.rows.memory import corrections, history, imported, memories, memory_lists
 from storage.rows.mesh import repair
 from storage.rows.privacy import restrictions
 from storage.users import EVERYONE
@@ -58,7 +56,7 @@ async def forget(
     reason: str | None = None,
     replaced: set[MemoryId] | None = None,
 ) -> ForgetResult:
-    """Remove 1 to 500 memories permanently, with all else that is in their `_Reach`.
+    """Remove 1 to 500 memories permanently, with all else that is in their `Reach`.
 
     Adds to `replaced` the memories that stay and that they had superseded; see `current_among`.
     Idempotent. Raises NotFound, with nothing changed, for an id that is neither a memory of the
@@ -211,7 +209,7 @@ async def count_to_forget(
     filters = checked_filters(agent, filters)
 
     async def doomed_with(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
-        rows = await _own_rows(tx, agent, ids, lock=False)
+        rows = await removable(tx, ids, agent.owns, lock=False)
         reach = await _reach(tx, context, agent, rows, lock=False)
         restricted = await restrictions.among(tx, [x.id for x in reach.derived if x.deleted_at])
         found = {row.id for row in reach.rows + reach.derived} - restricted
@@ -303,7 +301,7 @@ async def _forget_ids(
 
     async def work(tx: Tx) -> ForgetResult:
         await _lock_derived(tx, context, agent)
-        rows = await _own_rows(tx, agent, ids)
+        rows = await removable(tx, ids, agent.owns)
         absent = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
         await _check_forgotten(tx, context, agent, absent)
         tx.changes.purge(absent)  # the commit that forgot them may have been in doubt
@@ -347,10 +345,10 @@ async def _soft_delete_ids(
 
     async def work(tx: Tx) -> list[MemoryId]:
         await _lock_derived(tx, context, agent)
-        rows = await _own_rows(tx, agent, ids)
+        rows = await removable(tx, ids, agent.owns)
         if len(rows) != len(ids) and not skip_missing:
             raise await missing(tx, context, agent, ids)
-        rows += await _repetitions(tx, agent, rows)
+        rows += await repetitions(tx, rows, agent.owns)
         erased = await tombstones.existing(tx, [row.id for row in rows])  # a legal hold keeps them
         rows = [row for row in rows if row.id not in erased]
         hidden = [row.id for row in rows if row.deleted_at is not None]
@@ -408,71 +406,11 @@ async def _lock_derived(tx: Tx, context: WriteContext, agent: AgentProfile) -> N
         await context.derivations.lock(tx, agent.id, agent.user_id)
 
 
-class _Reach(msgspec.Struct):
-    """What a forget concerns."""
-
-    rows: list[Memory]
-    """The memories asked for, their `_repetitions`, and the earlier versions of a user's."""
-    derived: list[Memory] = []
-    """What was derived from those."""
-    replaced: list[MemoryId] = []
-    """What those without a user have superseded, which may become current."""
-
-
 async def _reach(
     tx: Tx, context: WriteContext, agent: AgentProfile, rows: list[Memory], *, lock: bool = True
-) -> _Reach:
-    """An earlier turn has repetitions too, and its claims have earlier values, so this repeats."""
-    reach = _Reach([])
-    seen: set[MemoryId] = set()
-    while rows:
-        repeated = await _repetitions(tx, agent, rows, lock=lock)
-        rows = rows + [row for row in repeated if row.id not in seen]
-        seen.update(row.id for row in rows)
-        made = {*await context.derivations.descendants(tx, rows)} - seen
-        derived = await memories.by_ids(tx, [*made], lock=lock) if made else []
-        seen.update(made)
-        reach.rows += rows
-        reach.derived += derived
-
-        general = [row.id for row in rows + derived if row.user_id is None and row.corrects]
-        of_users = [row.id for row in rows + derived if row.user_id is not None]
-        reach.replaced += await corrections.earlier_versions(tx, general)
-        # An earlier claim goes only with its source text, which it marks as outdated.
-        stated = await corrections.earlier_versions(tx, of_users, with_derived=False)
-        earlier = sorted({*stated} - seen)
-        if not earlier:
-            break
-        seen.update(earlier)
-        rows = await _own_rows(tx, agent, earlier, lock=lock)
-    return reach
-
-
-async def _repetitions(
-    tx: Tx, agent: AgentProfile, rows: Sequence[Memory], *, lock: bool = True
-) -> list[Memory]:
-    """What repeats the turns among `rows`, though the caller has not stored it and may not know it.
-
-    Those are their superseded copies, and the summary of an assistant's compaction.
-    """
-    turns = [row.id for row in rows if row.source_type == TURN]
-    if not turns:
-        return []
-    copies = set(await sessions.abandoned_copies(tx, turns))
-    copies.update(await sessions.compaction_summaries(tx, turns))
-    copies.difference_update(row.id for row in rows)
-    return await _own_rows(tx, agent, sorted(copies), lock=lock) if copies else []
-
-
-async def _own_rows(
-    tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId], *, lock: bool = True
-) -> list[Memory]:
-    """The agent's own among the rows, except those under a processing restriction."""
-    rows = await memories.by_ids(tx, ids, lock=lock)
-    deleted = [row.id for row in rows if row.deleted_at]
-    restricted = await restrictions.among(tx, deleted)
-    owned = (row for row in rows if agent.owns(row))
-    return [row for row in owned if row.id not in restricted]
+) -> Reach:
+    descendants = context.derivations.descendants  # costs no query for an agent without a graph
+    return await reach_of(tx, rows, agent.owns, lock=lock, descendants=descendants)
 
 
 async def _check_forgotten(
@@ -491,7 +429,7 @@ async def _check_forgotten(
 async def _recover(
     tx: Tx, context: WriteContext, agent: AgentProfile, memory_id: MemoryId, actor: str
 ) -> Memory:
-    rows = await _own_rows(tx, agent, [memory_id])
+    rows = await removable(tx, [memory_id], agent.owns)
     stone = await tombstones.get(tx, memory_id)
     if not rows or (stone is not None and stone.cause == "erase"):
         raise NotFound("memory not found")

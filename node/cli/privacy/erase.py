@@ -6,6 +6,7 @@ The exit codes are those of `node/cli/privacy/erasures.py`.
 from __future__ import annotations
 
 import time
+from itertools import batched
 from pathlib import Path
 from typing import Any, Final
 
@@ -26,6 +27,7 @@ from node.cli.node_api import LONG_TIMEOUT_S, Api, Method, Node, http_request, r
 from node.cli.privacy.erasures import (
     CERTIFIED,
     PENDING,
+    SelectionTooLarge,
     checked,
     erasure_call,
     find_erasure,
@@ -33,7 +35,7 @@ from node.cli.privacy.erasures import (
     print_erasure,
     state_of,
 )
-from node.cli.privacy.subject_list import list_at
+from node.cli.privacy.subject_list import fields_of, list_at
 from node.cli.privacy.user_options import user_options
 from node.cli.terminal import memory_count, safe
 from node.cli.times import past_day
@@ -287,10 +289,11 @@ def erase_selection(
     """Permanently erase what FILE lists, such as the memories about a person.
 
     FILE is the reviewed output of `mnemesh subject search -o FILE`. Every memory or logged recall
-    query still listed in it is deleted on every node, with all copies and summaries. The nodes
-    whose agents stored them must be online and agree first, or nothing is deleted. A list of more
-    than 2,000 entries is split into several erasures. Submitting the same list again returns the
-    same certificates, which name any nodes that were not searched.
+    query still listed in it is deleted on every node, with all copies and summaries. A user's
+    memory takes its earlier versions along. The nodes whose agents stored them must be online and
+    agree first, or nothing is deleted. A list of more than 2,000 entries is split into several
+    erasures. Submitting the same list again returns the same certificates, which name any nodes
+    that were not searched.
 
     \b
     Examples:
@@ -302,17 +305,19 @@ def erase_selection(
     if not dry_run:
         _confirm_by_typing(memory_count(len(listed.found)), str(len(listed.found)), yes)
     code = 0
-    # `memories` are ids on the called node, `elsewhere` the ids on other nodes, by node.
-    for memories, elsewhere in listed.parts(MAX_SELECTED):
-        part = request | {
-            "memories": memories or None,
-            "elsewhere": [{"node_id": place, "memories": ids} for place, ids in elsewhere.items()]
-            or None,
-            "not_searched": [*listed.not_searched] or None,
-            "dry_run": dry_run,
-        }
-        answer = request_erasure(node, Api.erase_selection, part, wait, timeout, quiet=as_json)
-        code = max(code, print_erasure(node, answer, as_json))
+    waiting = [*map(list, batched(sorted(listed.found), MAX_SELECTED, strict=False))]
+    while waiting:
+        ids = waiting.pop(0)
+        part = request | fields_of(*listed.part(ids))
+        part |= {"not_searched": [*listed.not_searched] or None, "dry_run": dry_run}
+        try:
+            answer = request_erasure(node, Api.erase_selection, part, wait, timeout, quiet=as_json)
+        except SelectionTooLarge:  # only the node knows how much goes with a part
+            if len(ids) == 1:
+                raise
+            waiting[:0] = ids[: len(ids) // 2], ids[len(ids) // 2 :]
+        else:
+            code = max(code, print_erasure(node, answer, as_json))
     click.get_current_context().exit(code)
 
 

@@ -28,7 +28,7 @@ from node.cli.command_group import (
 )
 from node.cli.command_help import Command
 from node.cli.members import labels
-from node.cli.node_api import Api, Method, Node, P, error_text, read_json, with_node
+from node.cli.node_api import Api, Method, Node, P, error_text, problem_of, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_folder, output_option
 from node.cli.terminal import (
     memory_count,
@@ -77,11 +77,18 @@ _EXITS: Final = {
 }
 
 
+class SelectionTooLarge(Failure):
+    """With what goes with its memories, a list is more than one erasure can have."""
+
+
 def checked(response: httpx.Response) -> httpx.Response:
     """The response of a successful request. Raises Failure with the exit code of its status."""
     if response.status_code < 400:
         return response
-    raise Failure(error_text(response), _EXITS.get(response.status_code, ERROR))
+    kind = (
+        SelectionTooLarge if problem_of(response).get("code") == "selection_too_large" else Failure
+    )
+    raise kind(error_text(response), _EXITS.get(response.status_code, ERROR))
 
 
 def erasure_call(node: Node, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> Any:
@@ -153,6 +160,7 @@ def print_erasure(
         print_json(answer)
     else:
         _print_facts(answer, pending, labels(node, answer.get("nodes", ())))
+        print_lines(f"current again  {each}" for each in answer.get("current_again", ()))
         leftovers = answer.get("leftovers", [])
         if summary and (headline := leftover_headline({each["cause"] for each in leftovers})):
             summary.headline = headline

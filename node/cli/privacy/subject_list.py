@@ -8,8 +8,8 @@ others. A file with only memory lines is also accepted.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from itertools import islice
+from collections.abc import Iterator, Sequence
+from itertools import batched
 from pathlib import Path
 from typing import Any
 
@@ -83,18 +83,20 @@ class SubjectList:
         }
 
     def parts(self, size: int) -> Iterator[tuple[list[str], dict[str, list[str]]]]:
-        """Yield batches of up to `size` ids: those of the queried node, and the rest by node.
+        """The `part` of each batch of up to `size` ids."""
+        return map(self.part, batched(sorted(self.found), size, strict=False))
+
+    def part(self, ids: Sequence[str]) -> tuple[list[str], dict[str, list[str]]]:
+        """Those of the ids that the queried node holds, and the rest by node.
 
         A copy is also listed with its home, if that was searched: the copy may be gone by now.
         """
-        ids = iter(sorted(self.found))
         searched = {node_id for node_id in [*self.nodes][1:] if self.nodes[node_id].get("searched")}
-        while part := [*islice(ids, size)]:
-            elsewhere: dict[str, list[str]] = {}
-            for each in part:
-                for holder in filter(None, self.found[each] | ({self.homes.get(each)} & searched)):
-                    elsewhere.setdefault(holder, []).append(each)
-            yield [each for each in part if None in self.found[each]], elsewhere
+        elsewhere: dict[str, list[str]] = {}
+        for each in ids:
+            for holder in filter(None, self.found[each] | ({self.homes.get(each)} & searched)):
+                elsewhere.setdefault(holder, []).append(each)
+        return [each for each in ids if None in self.found[each]], elsewhere
 
 
 def memory_parts(node: Node, file: Path, size: int) -> tuple[list[dict[str, Any]], list[str]]:

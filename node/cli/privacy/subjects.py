@@ -84,7 +84,8 @@ def subject_search(
 
     A memory is listed if it matches any condition or option. NAME matches if all its words are in
     the text, or if it appears verbatim in who, tags, metadata, source or an earlier version of the
-    text. Agents' queries are included if `telemetry.recall_qa_enabled` logs them.
+    text. What a match has replaced is listed too. Agents' queries are included if
+    `telemetry.recall_qa_enabled` logs them.
 
     With -o, all results are written to FILE, one JSON object per line. Review the file and delete
     the lines that are about someone else. Rerun the command to resume an interrupted search. FILE

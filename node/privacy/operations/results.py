@@ -131,6 +131,9 @@ class ErasureInfo(Result):
     `other_agents`, whose data for the same user on this node it leaves. It also leaves the data of
     `other_spellings`, the ids on this node that differ only in letter case, Unicode form or unseen
     characters. Only a caller who may list those users gets them.
+
+    A request for a list of memories gets `current_again`: the memories on this node that only
+    erased ones have replaced. They have no user, and stay because they were not listed.
     """
 
     erasure_id: str | None
@@ -155,6 +158,7 @@ class ErasureInfo(Result):
     other_spellings: Omittable[list[str]] = msgspec.UNSET
     complete: Omittable[bool | None] = msgspec.UNSET
     leftovers: Omittable[list[LeftoverInfo]] = msgspec.UNSET
+    current_again: Omittable[list[str]] = msgspec.UNSET
 
 
 class InclusionPath(Result):
@@ -257,6 +261,7 @@ def erasure_info(erasure: ErasureStatus, services: Services | None = None) -> Er
         other_agents=[*erasure.other_agents] or msgspec.UNSET,
         confirmed=erasure.confirmed,
         other_spellings=[*erasure.other_spellings] or msgspec.UNSET,
+        current_again=[*map(id_text, erasure.current_again)] or msgspec.UNSET,
         **completeness(erasure, names),
     )
 

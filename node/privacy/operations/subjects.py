@@ -12,11 +12,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Annotated, Any, ClassVar, Final, Literal, TypeAlias
+from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, TypeAlias
 
 from msgspec import UNSET, structs
 from pydantic import Field
 
+from erasure.reach import reach_of
 from erasure.requests import ErasureStatus
 from erasure.selection import Consent, erasure_of
 from gossip import views
@@ -52,12 +53,11 @@ from node.search.operations.recall import OwnFilters, resolve_filters
 from node.search.query import MAX_QUERY_CHARACTERS
 from storage.errors import InvalidInput, NotFound
 from storage.identity.records import MAX_SELECTED
-from storage.model import AgentId, MemoryId, NodeId, Scope, id_text, iso_time, selection_of
+from storage.model import AgentId, Memory, MemoryId, NodeId, Scope, id_text, iso_time, selection_of
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erasures, tombstones
-from storage.rows.knowledge import derived_memories
 from storage.rows.maintenance import logged_recalls
-from storage.rows.memory import memories, memory_lists
+from storage.rows.memory import corrections, memories, memory_lists
 from storage.rows.privacy import data_subjects
 from storage.rows.privacy.data_subjects import SearchedPart
 
@@ -66,6 +66,12 @@ MAX_PAGE: Final = 1_000  # memories
 
 Elsewhere: TypeAlias = Sequence[tuple[NodeId, Sequence[MemoryId]]]
 """Memories by the node at which a search found them."""
+
+
+class SelectionTooLarge(InvalidInput):
+    """The listed memories and what goes with them are more than one erasure can have."""
+
+    code = "selection_too_large"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -122,6 +128,7 @@ class EraseSelectionInput(RequestInput):
     `memories` are those that this node has, `elsewhere` those that only other nodes have.
     A memory in both is erased at that node also if the copy here is gone.
     `not_searched` are nodes that can have more; the certificate names them.
+    As in a forget, their claims go with them, and so do the earlier versions of a user's memory.
 
     `filters` select the memories of the agent `agent_id` instead, deleted ones included: those of
     `user_id`, else the general ones. More than 2,000 are refused, unless `partial` is set: then
@@ -292,8 +299,16 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
     request = await read_request(call, given, scope)
     to_erase = ids
     consents: tuple[Consent, ...] = ()
+    current_again: list[MemoryId] = []
     if not is_repeated:
-        to_erase = await db.read(_with_derived, call, ids)
+        to_erase, replaced = await db.read(_with_reach, call, ids)
+        if len(to_erase) > MAX_SELECTED:
+            raise SelectionTooLarge(
+                f"with the {len(to_erase) - len(ids)} claims and earlier versions that go with "
+                f"them, the list exceeds {MAX_SELECTED} memories: split it into several lists, "
+                "and erase the claims and the oldest versions first"
+            )
+        current_again = await db.read(_current_again, call, replaced, to_erase)
         consents = await _ask_homes(call, scope, ids, elsewhere, dry_run=given.dry_run)
     not_found = await db.read(_count_unknown, sorted({*ids} - foreign))
     request = replace(
@@ -303,7 +318,7 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
         not_searched=not_searched,
         not_found=not_found,
     )
-    return await start_erasure(call, request)
+    return replace(await start_erasure(call, request), current_again=tuple(current_again))
 
 
 async def _check_owner(call: Call, given: EraseSelectionInput) -> None:
@@ -340,13 +355,13 @@ async def _matching(call: Call, given: EraseSelectionInput, wanted: OwnFilters) 
         )
         if not ids:
             raise NotFound(f"no memory of the agent {agent.name} matches the filters")
-        while len(ids) + len(await derived_memories.derived_from(tx, ids)) > MAX_SELECTED:
+        while len((await _with_reach(tx, call, ids)).memories) > MAX_SELECTED:
             if not given.partial or len(ids) == 1:
                 raise InvalidInput(
                     f"more than {MAX_SELECTED} memories and claims match: narrow the filters, or "
                     "set partial to erase them in parts"
                 )
-            # Memories differ in their number of claims, so drop a quarter and count again.
+            # Memories differ in how much goes with them, so drop a quarter and count again.
             ids = ids[: min(len(ids) * 3 // 4, MAX_SELECTED)]
         return ids
 
@@ -379,22 +394,33 @@ async def _listed_elsewhere(call: Call, given: EraseSelectionInput) -> Elsewhere
     return elsewhere
 
 
-async def _with_derived(tx: Tx, call: Call, ids: Sequence[MemoryId]) -> tuple[MemoryId, ...]:
-    """The memories, and their claims (extracted statements) that the caller may erase.
+class _Reached(NamedTuple):
+    memories: tuple[MemoryId, ...]  # the listed ones, and those that go with them
+    replaced: list[MemoryId]  # as in `Reach`
 
-    Raises InvalidInput.
-    """
+
+async def _with_reach(tx: Tx, call: Call, ids: Sequence[MemoryId]) -> _Reached:
+    """What the erasure of a list covers on this node. Other homes add theirs when they consent."""
+
+    def may_erase(row: Memory) -> bool:
+        return row.origin_node == call.services.local.node_id and _is_accessible(call, row)
+
+    reach = await reach_of(tx, await memories.by_ids(tx, ids), may_erase, lock=False)
+    along = (row.id for row in reach.rows + reach.derived if may_erase(row))
+    return _Reached(tuple(sorted({*ids, *along})), reach.replaced)
+
+
+async def _current_again(
+    tx: Tx, call: Call, replaced: Sequence[MemoryId], erased: Sequence[MemoryId]
+) -> list[MemoryId]:
+    """Those of `replaced` that the erasure leaves without a successor, and the caller may see."""
+    ids = await corrections.superseded_only_by(tx, replaced, erased, call.services.local.wall())
+    return sorted(row.id for row in await memories.by_ids(tx, ids) if _is_accessible(call, row))
+
+
+def _is_accessible(call: Call, row: Memory) -> bool:
     bound = call.credential.bound  # the agent or project that it is restricted to, if any
-    rows = await memories.by_ids(tx, await derived_memories.derived_from(tx, ids))
-    derived = [
-        row.id for row in rows if bound is None or bound.id in (row.agent_id, row.project_id)
-    ]
-    if len(ids) + len(derived) > MAX_SELECTED:
-        raise InvalidInput(
-            f"including the {len(derived)} claims derived from them, the list exceeds "
-            f"{MAX_SELECTED} memories: split it into several lists and erase the claims first"
-        )
-    return tuple(sorted({*ids, *derived}))
+    return bound is None or bound.id in (row.agent_id, row.project_id)
 
 
 async def _count_unknown(tx: Tx, ids: Sequence[MemoryId]) -> int:
@@ -496,7 +522,7 @@ async def _check_selected(
         else:
             may_erase[memory_id] = project_id == bound.id
     for row in await memories.by_ids(tx, ids):
-        may_erase[row.id] = bound.id in (row.agent_id, row.project_id)
+        may_erase[row.id] = _is_accessible(call, row)
     for question, agent_and_project in (await logged_recalls.owners(tx, ids)).items():
         may_erase[question] = bound.id in agent_and_project
     for memory_id in ids:

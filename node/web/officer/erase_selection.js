@@ -10,8 +10,7 @@ import { causeOf, inPieces, selectionFields } from "./search.js";
 import { O } from "./texts.js";
 
 const E = O.eraseSelection;
-const MOST = 2000; // memories of one erasure, with the claims that were derived from them
-const SMALLEST_SPLIT = 250;
+const MOST = 2000; // memories of one erasure, with those that go with them
 
 function send(matches, { nodes, nodeName }, fields, report) {
   const request = () => post("/api/erasures/selection", { ...selectionFields(matches, nodes), ...fields });
@@ -32,10 +31,11 @@ async function planParts(selection, report) {
     const matches = waiting.shift();
     report({ text: O.preview.counting, done: parts.length, of: parts.length + waiting.length + 1 });
     try {
-      parts.push({ matches, plan: (await send(matches, selection, { dry_run: true }, report)).plan });
+      const { plan, current_again: currentAgain = [] } = await send(matches, selection, { dry_run: true }, report);
+      parts.push({ matches, plan, currentAgain });
     } catch (fault) {
-      // Only the node knows how many claims come with a part, and refuses one that grows too large.
-      if (fault.status !== 400 || matches.length <= SMALLEST_SPLIT) throw fault;
+      // Only the node knows how many claims and earlier versions come with a part, and refuses one that grows too large.
+      if (fault.code !== "selection_too_large" || matches.length === 1) throw fault;
       waiting.unshift(...inPieces(matches, Math.ceil(matches.length / 2)));
     }
   }
@@ -77,6 +77,8 @@ export function EraseSelection({ selection, me, answering, erased, cancel }) {
   const planned = useAnswer(() => planParts(selection, report), []);
   const count = selection.ticked.length;
   const plans = planned.data?.map((part) => part.plan);
+  const ticked = new Set(selection.ticked.map((match) => match.id));
+  const currentAgain = planned.data?.flatMap((part) => part.currentAgain).filter((id) => !ticked.has(id));
   const erase = async (fields, reportPart) => {
     const begun = await eraseParts(planned.data, selection, fields, reportPart);
     erased(begun, { names: selection.names, unticked: selection.unticked });
@@ -87,6 +89,7 @@ export function EraseSelection({ selection, me, answering, erased, cancel }) {
     ${planned.fault && html`<${Fault} fault=${planned.fault} /><p>${E.whatNow}</p>
       <p><button class="plain" onClick=${cancel}>${T.close}</button></p>`}
     ${plans && html`<${Preview} plans=${plans} /><${Elsewhere} plans=${plans} selection=${selection} />
+      ${currentAgain.length > 0 && html`<p class="fault" role="note">${E.currentAgain(currentAgain.length)}</p>`}
       <${ErasureForm} me=${me} answering=${answering} names=${selection.names} word=${String(count)} label=${E.confirm(count)} erase=${erase} cancel=${cancel} />`}
   <//>`;
 }

@@ -214,6 +214,7 @@ export const O = {
       about: (name) => `The knowledge graph says this about “${name}”.`,
       question: () => "This is a logged query.",
       "made of a match": () => "It was derived from another match.",
+      "replaced by a match": () => "Another match has replaced it.",
     },
   },
   selection: {
@@ -329,7 +330,8 @@ export const O = {
   },
   eraseSelection: {
     title: "Erase the selection",
-    ask: (count) => `This permanently deletes ${matches(count)}, with their history, the claims and summaries made from them, and their copies on every node. A memory is erased whole.`,
+    ask: (count) => `This permanently deletes ${matches(count)}, with their history, the claims and summaries made from them, and their copies on every node. A memory is erased whole, and a user’s memory takes its earlier versions along.`,
+    currentAgain: (count) => `The ticked matches have replaced ${memories(count)} that will be current again. To erase those too, tick them.`,
     atHome: (node, count) => `${node} erases ${numbers.format(count)} of its own.`,
     inParts: (count) => `The selection is long, so it becomes ${count} erasures.`,
     notSearched: (nodes) => `The search did not fully cover ${listed(nodes)}. What it missed there stays, and the certificate says so.`,

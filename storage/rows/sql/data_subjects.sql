@@ -7,7 +7,8 @@
 -- lower(upper()) folds case on both sides; lower() alone keeps the final sigma and the dotless i apart.
 -- Texts are searched composed and decomposed, since metadata is stored as it was given. A text that is a
 -- phone number has a pattern for its other spellings.
-WITH words AS (
+-- What a match has replaced is listed too, since a former address need not have the person's name.
+WITH RECURSIVE words AS (
     SELECT text, query, phone, regexp_split_to_array(lower(upper(text COLLATE unicode_case)), '\s+') AS parts
     FROM unnest(:texts::text[], :queries::text[], :phones::text[]) AS w (text, query, phone)
 ), phones AS MATERIALIZED (
@@ -58,11 +59,20 @@ WITH words AS (
     SELECT id::bytea AS id, reason FROM found
     UNION ALL
     SELECT d.memory_id, 'made of a match' FROM derived_memories d WHERE d.source_id IN (SELECT f.id FROM found f)
+), earlier (id) AS (
+    SELECT m.id::bytea FROM memories m WHERE m.superseded_by IN (SELECT id FROM with_made) AND m.superseded_by IS NOT NULL
+    UNION
+    SELECT m.id::bytea FROM earlier e CROSS JOIN LATERAL (
+        SELECT id FROM memories WHERE superseded_by = e.id AND superseded_by IS NOT NULL OFFSET 0) m
+), listed AS (
+    SELECT id, reason FROM with_made
+    UNION ALL
+    SELECT id, 'replaced by a match' FROM (SELECT id FROM earlier EXCEPT SELECT id FROM with_made) e
 )
 SELECT m.id::bytea AS id, m.agent_id::bytea, m.project_id::bytea, m.origin_node::bytea, m.created_at,
        CASE WHEN :characters::int IS NULL THEN coalesce(m.original, m.content)
             ELSE left(coalesce(m.original, m.content), :characters) END AS text, f.reasons
-FROM (SELECT id, array_agg(DISTINCT reason ORDER BY reason) AS reasons FROM with_made
+FROM (SELECT id, array_agg(DISTINCT reason ORDER BY reason) AS reasons FROM listed
       WHERE id > :after::bytea GROUP BY id) f
 JOIN memories m ON m.id = f.id
 WHERE m.kind = 'cell' AND (:agent::bytea IS NULL OR m.agent_id = :agent)

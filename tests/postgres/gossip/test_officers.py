@@ -374,3 +374,27 @@ async def test_a_held_copy_of_a_memory_forgotten_since_the_search_is_in_the_rece
     await driver.drive(port.mesh.replica.erasure, begun.erasure_id)
     receipt = await only_receipt(port, begun.erasure_id)
     assert facts.ground in [each["ground"] for each in receipt["retained"]]
+
+
+async def test_a_home_erases_the_earlier_versions_that_only_it_has(town: Town) -> None:
+    office, port = [await town.node(name) for name in ("office", "port")]
+    allow(port, office)
+    project = await town.join("p", port, office)
+    await office.linked(port)
+    docker = await port.agent("docker", SHIPS, project)
+    ann = {"user_id": "ann", "visibility": Visibility.GLOBAL}
+    old = await port.remember(docker, "I live at 9 Kiln Row", **ann)
+    new = await port.remember(docker, f"{ANN} lives at the harbour", replaces=(old.id,), **ann)
+    found = await search(office, port)
+    assert {row.id for row in found.memories} == {id_text(old.id), id_text(new.id)}
+    for node in (office, port):
+        await node.tasks.start(driver.run, node.mesh.replica.erasure)
+    erasure_id = (await erase(office, port, new)).erasure_id or ""
+
+    async def is_closed() -> bool:
+        return (await requests.status(office.mesh.replica.erasure, erasure_id)).state == "closed"
+
+    await until(is_closed, "the home has answered")
+    assert await port.rows("SELECT id FROM memories WHERE kind = 'cell'") == []
+    documents = await bundle.collect(office.mesh.replica.erasure, erasure_id)
+    assert counts(documents["receipts"][port.id.hex()])["pg.memories"] == 2

@@ -236,6 +236,8 @@ async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureSta
             is_known = True
     else:
         is_known = await ctx.db.read(has_rows, ctx.node, scope, request.memories)
+        if request.memories and not is_known:  # they may have gone with another part of their list
+            is_known = await ctx.db.read(tombstones.any_erased, request.memories)
     if not elsewhere and not is_known:
         if request.assert_absent and not request.dry_run:
             absence = await survey.state_absence(ctx, scope, request.requester)

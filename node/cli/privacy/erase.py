@@ -292,8 +292,8 @@ def erase_selection(
     query still listed in it is deleted on every node, with all copies and summaries. A user's
     memory takes its earlier versions along. The nodes whose agents stored them must be online and
     agree first, or nothing is deleted. A list of more than 2,000 entries is split into several
-    erasures. Submitting the same list again returns the same certificates, which name any nodes
-    that were not searched.
+    erasures. You can safely submit the same list again. The certificates name any nodes that were
+    not searched.
 
     \b
     Examples:

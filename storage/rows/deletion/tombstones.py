@@ -245,6 +245,11 @@ async def known(
     return {(row["memory_id"], row["agent_handle"], row["project_id"]) for row in rows}
 
 
+async def any_erased(tx: Tx, ids: Sequence[MemoryId]) -> bool:
+    """Whether an erasure has removed any of the memories."""
+    return bool(await tx.fetchval(SQL.any_erased, ids=list(ids)))
+
+
 async def of_memories(
     tx: Tx, ids: Sequence[MemoryId]
 ) -> list[tuple[MemoryId, Handle, ProjectId | None]]:

@@ -129,6 +129,10 @@ SELECT memory_id FROM tombstones WHERE memory_id = ANY (:ids::bytea[]);
 -- Memory, agent handle and project of the tombstones of the given memories.
 SELECT memory_id, agent_handle, project_id FROM tombstones WHERE memory_id = ANY (:ids::bytea[]);
 
+-- name: any_erased
+-- Whether an erasure has removed any of the given memories.
+SELECT EXISTS (SELECT FROM tombstones WHERE memory_id = ANY (:ids::bytea[]) AND cause = 'erase');
+
 -- name: known
 -- Those of the given (memory, agent, project) that are tombstoned.
 SELECT t.memory_id, t.agent_handle, t.project_id FROM tombstones t

@@ -102,5 +102,14 @@ async def test_a_list_that_its_earlier_versions_make_too_long_is_erased_in_parts
     await post(served, "erasures/selection", 400, memories=ids)
     file = tmp_path / "ada.jsonl"
     file.write_text("".join(f'{{"id": "{each}"}}\n' for each in ids))
-    erased = await run(served, "erase", "selection", str(file), "--yes")
-    assert await left(served) == set(), erased.output
+    for _ in range(2):
+        erased = await run(served, "erase", "selection", str(file), "--yes")
+        assert (erased.exit_code, await left(served)) == (2, set()), erased.output
+
+
+async def test_a_part_that_went_with_an_earlier_part_is_no_error(edge: Edge) -> None:
+    kiln, _, quay = await chain(edge, *ADDRESSES, **ADA)
+    await erase(edge, memories=[quay])
+    begun = await erase(edge, memories=[kiln])
+    status = (await edge.get(f"/api/erasures/{begun['erasure_id']}")).json()
+    assert status["notice"] == "Nothing was found to erase."

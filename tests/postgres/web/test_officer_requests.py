@@ -278,3 +278,22 @@ async def test_an_erasure_whose_answer_is_lost_is_not_begun_twice(served: Edge) 
 
     await browse(served, walk, served.token("officer"), refusals=["ERR_FAILED"])
     assert await served.world.value("SELECT count(*) FROM erasures") == 1
+
+
+async def test_an_unticked_earlier_version_is_announced_as_current_again(served: Edge) -> None:
+    old = await ok(served, "/api/memory/remember", {"content": "Tom is on call"})
+    await ok(served, "/api/memory/remember", {"content": "Marta is on call", "replaces": old["id"]})
+
+    def walk(page: Page) -> None:
+        page.get_by_role("link", name=PERSON).click()
+        search(page, "Marta")
+        expect_ticked(page, 2, 2)
+        earlier = page.get_by_role("row").filter(has_text="Another match has replaced it.")
+        earlier.get_by_role("checkbox").uncheck()
+        click(page, "Erase …")
+        expect(page.get_by_text("1 memory that will be current again")).to_be_visible()
+        erase_ticked(page, 1)
+        expect(page.get_by_role("region", name="Certificate")).to_be_visible()
+
+    await browse(served, walk, served.token("officer"))
+    assert await served.world.value(VISIBLE) == 1

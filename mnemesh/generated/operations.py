@@ -1483,7 +1483,8 @@ class Operations:
 
         `memories` are those that this node has, `elsewhere` those that only other nodes have. A
         memory in both is erased at that node also if the copy here is gone. `not_searched` are
-        nodes that can have more; the certificate names them.
+        nodes that can have more; the certificate names them. As in a forget, their claims go with
+        them, and so do the earlier versions of a user's memory.
 
         `filters` select the memories of the agent `agent_id` instead, deleted ones included: those
         of `user_id`, else the general ones. More than 2,000 are refused, unless `partial` is set:

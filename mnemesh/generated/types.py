@@ -910,6 +910,9 @@ class ErasureInfo(Record, frozen=True, kw_only=True):
     `other_agents`, whose data for the same user on this node it leaves. It also leaves the data of
     `other_spellings`, the ids on this node that differ only in letter case, Unicode form or unseen
     characters. Only a caller who may list those users gets them.
+
+    A request for a list of memories gets `current_again`: the memories on this node that only
+    erased ones have replaced. They have no user, and stay because they were not listed.
     """
 
     erasure_id: str | None
@@ -934,6 +937,7 @@ class ErasureInfo(Record, frozen=True, kw_only=True):
     other_spellings: list[str] | None = None
     complete: bool | None = None
     leftovers: list[LeftoverInfo] | None = None
+    current_again: list[str] | None = None
 
 
 class ErasurePage(Record, frozen=True, kw_only=True):

@@ -161,6 +161,8 @@ async def insert_tombstones(
     is_selection = run.row.kind == ScopeKind.SELECTION
     await erased_imports.mark_memories(tx, node.removal(run.id), ids, is_selection=is_selection)
     await removal_marks.mark_ids(tx, node.removal(run.id), ids, with_present=is_selection)
+    if is_selection:
+        await removal_marks.mark_notes(tx, node.removal(run.id), ids)
     fence = await tombstones.fence_at(tx, run.row.kind, run.row.handle, run.row.epoch)
     await tombstones.insert_erased(
         tx,

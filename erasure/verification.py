@@ -449,7 +449,8 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
         kept.append(Retained(what, count, "refuse the same texts", _INTEREST, until))
     if marks := await removal_marks.of_erasure(tx, run.id):
         count, expiry = marks
-        what = "keyed hashes of session keys, request keys and owners"
+        of_notes = "notes, " if run.row.kind == ScopeKind.SELECTION else ""
+        what = f"keyed hashes of {of_notes}session keys, request keys and owners"
         until = expiry.date().isoformat()
         kept.append(Retained(what, count, "refuse repeated requests", _INTEREST, until))
     of_ids, of_texts = await erased_imports.of_erasure(tx, run.id)

@@ -44,6 +44,10 @@ KEPT: Final = {
         "Codes made from the ids of conversations, requests and their owners, not from texts. "
         "They keep an open chat or a delayed request from storing the data again"
     ),
+    "keyed hashes of notes, session keys, request keys and owners": (
+        "Codes made from the texts of notes, and from the ids of conversations, requests and their "
+        "owners. They keep an open chat or a delayed request from storing the data again"
+    ),
     "holder and delivery rows of peers": "A list of the nodes that had copies, to notify them",
 }
 """What certificates list as retained, in plain words."""

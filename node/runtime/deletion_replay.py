@@ -48,7 +48,7 @@ from storage.rows.deletion.erasures import DocumentRow
 from storage.rows.deletion.tombstones import Fence, Tombstone
 from storage.rows.knowledge import derived_memories, mentions
 from storage.rows.local import issued_tokens, node_state
-from storage.rows.memory import earlier_memories, memories, revisions, sessions
+from storage.rows.memory import corrections, earlier_memories, memories, revisions, sessions
 from storage.rows.memory.revisions import Shared
 from storage.rows.mesh import registry, withdrawals
 from storage.rows.mesh.withdrawals import Withdrawal
@@ -388,6 +388,7 @@ STEPS: Final[Mapping[str, Callable[[Entry, Any], Awaitable[object]]]] = {
     "request": _request,
     "purged": _purged,
     "hidden": _hidden,
+    "ended": lambda entry, ids: corrections.keep_ended(entry.tx, ids),
     "deleted": _deleted,
     "recovered": _recovered,
     "sessions": lambda entry, ids: sessions.delete(entry.tx, entry.node.removal(), ids),

@@ -175,7 +175,7 @@ def retention_periods(config: Config, rules: Iterable[Rule] = ()) -> list[dict[s
             "marks of sessions and writes",
             "rejecting repeated requests",
             f"{SESSION_PERIOD.days}d",
-            f"no content; {WRITE_PERIOD.days}d outside sessions",
+            f"keyed hashes; {QUEUE_PERIOD.days}d for erased notes, {WRITE_PERIOD.days}d for writes",
             "",
         ),
         (

@@ -190,9 +190,11 @@ class RollbackHistory:
         await caller("forget", ids=[result["id"]])
 
     async def forget_graph(self, _: int) -> None:
-        """Archive an entity of a user, and then remove their whole graph."""
+        """Archive a user's entity that has a claim, and then remove their whole graph."""
         caller = Caller(self.edge.services, AGENTS[0], USERS[1])
-        await caller.change("create_entity", name="quagga")
+        for value in ("grass", "hay"):
+            claim = {"entity": "quagga", "aspect": "food", "claim_key": "main", "value": value}
+            await caller.change("set_claim_value", **claim)
         await caller.change("archive_entity", entity="quagga")
         await caller("forget_user_graph")
 

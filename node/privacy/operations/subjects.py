@@ -43,6 +43,7 @@ from node.api.operation import Call, operation, project_label
 from node.api.results import CursorPage, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.forget import checked_filters
+from node.memory.writing.queued_writes import mark_filters
 from node.privacy.finder import Conditions
 from node.privacy.operations.erasures import RequestInput, read_request, start_erasure
 from node.privacy.operations.holdings import Holdings, describe_holdings
@@ -353,8 +354,6 @@ async def _matching(call: Call, given: EraseSelectionInput, wanted: OwnFilters) 
             restricted=True,
             users=agent.users,
         )
-        if not ids:
-            raise NotFound(f"no memory of the agent {agent.name} matches the filters")
         while len((await _with_reach(tx, call, ids)).memories) > MAX_SELECTED:
             if not given.partial or len(ids) == 1:
                 raise InvalidInput(
@@ -365,7 +364,13 @@ async def _matching(call: Call, given: EraseSelectionInput, wanted: OwnFilters) 
             ids = ids[: min(len(ids) * 3 // 4, MAX_SELECTED)]
         return ids
 
-    return await call.services.db.read(select)
+    ids = await call.services.db.read(select)
+    if not given.dry_run:  # the filters are accepted, so they also cover the writes that wait
+        await mark_filters(call.services.writing, agent, filters)
+        ids = await call.services.db.read(select)
+    if not ids:
+        raise NotFound(f"no memory of the agent {agent.name} matches the filters")
+    return ids
 
 
 async def _listed_elsewhere(call: Call, given: EraseSelectionInput) -> Elsewhere:

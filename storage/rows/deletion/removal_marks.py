@@ -2,7 +2,8 @@
 
 A chat sends its whole history again, and a proxy may deliver a write late. A forget leaves marks of
 the text, which recognise exactly that text. An erasure and a deleted session mark only the
-session's key, idempotency keys and the owner. For imported texts, see `erased_imports.py`.
+session's key, idempotency keys and the owner, except that a selection also marks the texts of its
+notes. For imported texts, see `erased_imports.py`.
 Its table also has the marks of removed ids that no tombstone names for good. Those move with their
 agent, and keep the lines of earlier exports out.
 
@@ -179,6 +180,16 @@ async def mark_erased(
     expiries: dict[bytes, Kept] = {}
     for row in await tx.fetch(SQL.keys_of_memories, ids=list(ids)):
         expiries |= _marks_without_text(removal, row, with_owner=with_owner)
+    await add(tx, removal, expiries)
+
+
+async def mark_notes(tx: Tx, removal: Removal, ids: Sequence[MemoryId]) -> None:
+    """Mark the texts of a selection's notes, which no fence of their owner keeps out of a queue."""
+    expiries: dict[bytes, Kept] = {}
+    for row in await tx.fetch(SQL.memories, ids=list(ids)):
+        if not row["is_turn"]:  # the mark of its session covers a turn
+            kept = removal.marks_of(row).until(removal.now + QUEUE_PERIOD)
+            expiries |= {each["write_mark"]: kept for each in _marks_of_texts(removal, row)}
     await add(tx, removal, expiries)
 
 

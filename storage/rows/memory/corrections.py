@@ -164,3 +164,4 @@ async def keep_ended(tx: Tx, ids: Sequence[MemoryId]) -> None:
     """Let replaced memories stay superseded when their successor is gone."""
     if ids:
         await tx.execute(SQL.keep_ended, ids=list(ids))
+        tx.log_deletion("ended", list(ids))

@@ -12,6 +12,9 @@ SELECT EXISTS (SELECT FROM removal_marks WHERE mark = :session::bytea AND stamp 
              WHERE session_mark = :session::bytea AND stamp >= :stamp::bigint AND turn_mark IS NOT NULL
              UNION ALL
              SELECT write_mark FROM forgotten_texts
-             WHERE write_mark = ANY ((SELECT :texts::bytea[])::bytea[]) AND stamp >= :stamp::bigint) AS texts,
+             WHERE write_mark = ANY ((SELECT :texts::bytea[])::bytea[]) AND stamp >= :stamp::bigint
+             UNION ALL
+             SELECT mark FROM removal_marks
+             WHERE mark = ANY ((SELECT :texts::bytea[])::bytea[]) AND stamp >= :stamp::bigint) AS texts,
        ARRAY(SELECT DISTINCT turn_mark FROM forgotten_texts
              WHERE session_mark = ANY ((SELECT :owners::bytea[])::bytea[]) AND stamp >= :stamp::bigint) AS filters;

@@ -130,3 +130,15 @@ async def test_what_was_archived_in_a_graph_stays_archived(site: Site, is_undone
         assert len(before - kept) == (2 if is_undone else 4)
         await history.take("go_back")
         assert await graph_rows(history) == kept
+
+
+async def test_an_archived_claim_does_not_get_its_former_value(site: Site) -> None:
+    async with AsyncExitStack() as stack:
+        history = await begin(site, stack, "backup")
+        claim = {"entity": "Kim", "aspect": "home", "claim_key": "city"}
+        for city in ("Oslo", "Rome"):
+            await uma(history).change("set_claim_value", **claim, value=f"Kim lives in {city}")
+        await history.take("backup")
+        await uma(history).change("archive_entity", entity="Kim")
+        await history.take("go_back")
+        assert (await uma(history)("recall", query="Where does Kim live?"))["results"] == []

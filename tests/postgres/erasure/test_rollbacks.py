@@ -46,6 +46,7 @@ LOGGED = {
     "memories.project_id": "shared",
     "memories.deleted_at": "hidden deleted recovered",
     "memories.deleted_cause": "hidden",
+    "memories.replaced": "ended",
     "memories.restricted_at": "restricted",
     "memories.user_id": "given",
     "memories.visibility": "visibility",

@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 
 import pytest
 
+from erasure import driver
 from mnemesh.spool import MAX_AGE_DAYS
 from storage.rows.deletion import removal_marks
 from tests.support.memory_calls import post
@@ -106,6 +107,21 @@ async def test_a_forgotten_note_stays_away_as_long_as_a_spool_keeps_it(edge, is_
     edge.world.now[0] = captured_at + timedelta(days=MAX_AGE_DAYS)
     await edge.services.db.transact(removal_marks.drop_expired_texts, edge.world.now[0], 100)
     assert (await arrive(edge, captured_at)).keys() == {*EXCHANGE}
+
+
+@pytest.mark.parametrize("is_by_id", [True, False])
+async def test_an_erased_selection_covers_what_was_waiting(edge, is_by_id):
+    if is_by_id:
+        chosen = {"memories": [(await post(edge, "memory/remember", content=NOTE, **ANN))["id"]]}
+    else:
+        await post(edge, "memory/remember", content="Ann paints", tags=["hobby"], **ANN)
+        chosen = {"filters": {"tags": ["hobby"]}, **ANN}
+    captured_at = wait(edge)
+    begun = await post(edge, "erasures/selection", **chosen)
+    await driver.drive(edge.services.erasure, begun["erasure_id"])
+    assert (await arrive(edge, captured_at)).keys() == {*EXCHANGE}
+    wait(edge)
+    assert (await arrive(edge, edge.world.now[0])).keys() == ALL
 
 
 async def test_a_waiting_note_replaces_what_it_still_can(edge):

@@ -17,6 +17,7 @@ from msgspec import structs
 from node.knowledge.importing import find_memories, store_imported
 from node.memory.context import WriteContext
 from node.memory.forget import forget
+from node.memory.imports.current_again import is_later, resume_copies, without_removed_successors
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.memory.superseding import marks
 from node.memory.writing.drafts import Draft
@@ -93,12 +94,18 @@ async def store_memories(context: WriteContext, drafts: Sequence[Draft]) -> list
     outcomes: list[Outcome] = []
     for group in _independent(drafts):
         ready = await _below_sources(context, group)
+        ready = await without_removed_successors(context, ready)
+        resumed = await resume_copies(context, ready)
         await _end_replaced(context, ready)
         done = await remember_batch(context, [*ready.values()]) if ready else []
         found = dict(zip(ready, done, strict=True))
         stored = {at: (ready[at], x) for at, x in found.items() if isinstance(x, RememberResult)}
         await _link_copies(context, [*stored.values()])
         await _end_corrected(context, [(x, y.memory) for x, y in stored.values() if y.deduped])
+        for at in resumed & stored.keys():
+            result = stored[at][1]
+            if result.memory.superseded_by is None:
+                found[at] = structs.replace(result, merged=(*result.merged, "superseded_by"))
         found |= await _attach(context, stored)
         outcomes += [
             found.get(at) or Tombstoned("its source was deleted here, or was not imported")
@@ -187,6 +194,7 @@ async def _end_replaced(context: WriteContext, drafts: Mapping[int, Draft]) -> N
 
     Unlike other successors, theirs need not name them. A copy stays if its successor was removed
     here, or if that is stored and the copy has changed since, as it does when it is restored.
+    It also stays if it has replaced that successor after the line was exported.
     """
     lines = {
         at: (line, _owner(draft))
@@ -208,6 +216,13 @@ async def _end_replaced(context: WriteContext, drafts: Mapping[int, Draft]) -> N
             if not isinstance(copy, Memory) or copy.superseded_by is not None:
                 continue
             if at in known and not (isinstance(known[at], Memory) and copy.hlc == copy.first_hlc):
+                continue
+            successor = known.get(at)
+            if (
+                isinstance(successor, Memory)
+                and successor.superseded_by == copy.id
+                and not await is_later(tx, line, successor)
+            ):
                 continue
             await context.node.scopes.epochs_for_write(tx, owner.agent_id, owner.project_id)
             await context.derivations.lock(tx, owner.agent_id, owner.user_id)

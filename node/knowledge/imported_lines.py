@@ -28,9 +28,10 @@ from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.knowledge import related_rows
-from storage.rows.knowledge.related import Hints, Related
+from storage.rows.knowledge.entity_links import SOURCE_ENDED
+from storage.rows.knowledge.related import Hints, Link, Related
 from storage.rows.knowledge.related_rows import Found, Owner
-from storage.rows.memory import corrections, former_ids, memories
+from storage.rows.memory import corrections, former_ids, history, memories
 from storage.rows.memory.corrections import Mark
 
 VERSIONED: Final = ("ontology", "consolidation")
@@ -85,8 +86,28 @@ async def store_part(context: WriteContext, draft: Draft, continued_at: datetime
         copy = ExportedMemory(rows.history[0].memory_id.bytes).copy_id(*owner)
         if not await context.db.read(related_rows.has_event, copy, continued_at):
             rows = structs.replace(rows, history=[])
+    if any(link.archive_reason == SOURCE_ENDED for link in rows.links):
+        links = await context.db.transact(_with_resumed_sources, owner, rows.links)
+        rows = structs.replace(rows, links=links)
     stored = await store_imported(context, owner, rows, draft.exported, confined=draft.confined)
     return stored.has_new
+
+
+async def _with_resumed_sources(tx: Tx, owner: Owner, links: Sequence[Link]) -> list[Link]:
+    """The links, with those as active whose source was exported superseded and is current here."""
+    ids = {x.memory_id for x in links if x.memory_id and x.archive_reason == SOURCE_ENDED}
+    resumed = set()
+    for name, copy in (await find_memories(tx, owner, ids)).items():
+        if copy.superseded_by is None:
+            events = await history.of_memory(tx, copy.id.bytes)
+            if events and "superseded_by" in events[-1].metadata:
+                resumed.add(name)
+    return [
+        structs.replace(link, archived_at=None, archived_by=None, archive_reason=None)
+        if link.memory_id in resumed and link.archive_reason == SOURCE_ENDED
+        else link
+        for link in links
+    ]
 
 
 async def store_memories(context: WriteContext, drafts: Sequence[Draft]) -> list[Outcome]:

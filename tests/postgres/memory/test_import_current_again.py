@@ -85,6 +85,25 @@ async def test_forgetting_the_middle_of_a_chain_brings_nothing_back(
     assert await copy.texts() == {"Lisbon"}
 
 
+@pytest.mark.parametrize("is_archived", [False, True])
+async def test_the_claims_and_links_of_a_memory_return_with_it(
+    served: Edge, is_archived: bool
+) -> None:
+    source, copy = await agents(served)
+    claim = {"entity": "Shop", "aspect": "place", "claim": "town", "value": "Lisbon"}
+    link = {"source_entity": "Shop", "link_type": "uses", "target_entity": "Lisbon"}
+    old = await source.note("The shop is in Lisbon", claim, links=[link])
+    await source.note("Oslo", replaces=[old])
+    lines = await source.export()
+    await forget(source, "Oslo")
+    if is_archived:
+        (stored,) = (await source("list_links", entity="Shop"))["items"]
+        await source.change("archive_link", link=stored["id"])
+    await copy.take(lines)
+    assert await copy.texts() == {"The shop is in Lisbon", "Lisbon"}
+    assert len((await copy("list_links", entity="Shop"))["items"]) == (0 if is_archived else 1)
+
+
 async def test_an_archived_value_brings_nothing_back(served: Edge) -> None:
     source, copy = await agents(served)
     await state(source, "Lisbon", "Oslo")

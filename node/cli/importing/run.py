@@ -60,7 +60,7 @@ class Summary:
 
     read: int = 0  # items found in the files
     stored: int = 0  # new memories
-    updated: int = 0  # memories whose text changed in the source
+    updated: int = 0  # memories whose text changed in the source, or that are current again
     deduped: int = 0  # items that were already stored
     related: int = 0  # lines of an export that have parts of a graph or a history, and no memory
     refused: int = 0  # items that were erased or forgotten on the node
@@ -110,7 +110,7 @@ class Summary:
             self.related += 1
         elif not result["deduped"]:
             self.stored += 1
-        elif "content" in result.get("merged", ()):
+        elif {"content", "superseded_by"} & {*result.get("merged", ())}:
             self.updated += 1
         else:
             self.deduped += 1

@@ -37,7 +37,7 @@ async def test_only_the_tombstone_of_the_memory_itself_refuses_its_import(
     epochs = ((Scope(ScopeKind.AGENT, agent.id), 1), (Scope(ScopeKind.PROJECT, project), 1))
 
     found = await world.db.read(
-        find_copies, world.node, {0: (ExportedMemory(MEMORY, epochs), (agent.id, project))}
+        find_copies, world.node, {0: (ExportedMemory(MEMORY, epochs), (agent.id, project, None))}
     )
 
     assert isinstance(found.get(0), Tombstoned) == (about == "the memory")
@@ -56,7 +56,8 @@ async def test_a_memory_from_before_an_erasure_is_refused(world: World, kind: Sc
     )
     scope = Scope(kind, agent.id if kind is ScopeKind.AGENT else project)
     lines = {
-        epoch: (ExportedMemory(MEMORY, ((scope, epoch),)), (heir.id, other)) for epoch in (1, 2)
+        epoch: (ExportedMemory(MEMORY, ((scope, epoch),)), (heir.id, other, None))
+        for epoch in (1, 2)
     }
 
     found = await world.db.read(find_copies, world.node, lines)

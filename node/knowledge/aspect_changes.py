@@ -73,7 +73,8 @@ async def archive_aspect(change: OntologyChange, given: ArchiveAspect) -> dict[s
         raise Conflict("Refusing to archive an aspect with active constraints without force")
     await change.delete([each.id for each in current], given.reason)
     await change.save_aspect(change.archived(aspect))
-    graph_removals.log_archived(change.tx, aspect.id)
+    removal = change.context.node.removal()
+    await graph_removals.note_archived(change.tx, removal, change.agent.id, aspect.id)
     return _of(entity.id, aspect) | {"archived": True}
 
 

@@ -13,8 +13,7 @@ from node.memory.context import WriteContext
 from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import find_id, id_text, iso_time
-from storage.rows.deletion import graph_removals, removal_marks
-from storage.rows.deletion.removal_marks import OwnedId
+from storage.rows.deletion import graph_removals
 from storage.rows.knowledge import claims, entities
 from storage.text.entity_names import ENTITY_TYPES, UNKNOWN, canonical, stored_name
 
@@ -109,7 +108,8 @@ async def archive_entity(change: OntologyChange, given: ArchiveEntity) -> dict[s
         raise Conflict("Refusing to archive an entity with pinned claims without force")
     await change.delete([each.id for each in current], given.reason)
     await change.save(change.archived(entity))
-    graph_removals.log_archived(change.tx, entity.id)
+    removal = change.context.node.removal()
+    await graph_removals.note_archived(change.tx, removal, change.agent.id, entity.id)
     return {"entityId": id_text(entity.id), "archived": True}
 
 
@@ -161,9 +161,8 @@ async def archive_entity_alias(change: OntologyChange, given: ArchiveAlias) -> d
         raise InvalidInput("payload.alias_id is not an id")
     if not await entities.drop_alias(change.tx, entity.id, alias_id):
         raise NotFound("Alias not found")
-    graph_removals.log_archived(change.tx, alias_id)
     removal = change.context.node.removal()
-    await removal_marks.mark_graph_rows(change.tx, removal, [OwnedId(change.agent.id, alias_id)])
+    await graph_removals.note_archived(change.tx, removal, change.agent.id, alias_id)
     return {"entityId": id_text(entity.id), "aliasId": id_text(alias_id), "archived": True}
 
 

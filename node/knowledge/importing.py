@@ -22,7 +22,8 @@ from node.memory.imports.exported_memory import ExportedMemory, check_line
 from node.memory.settings import Quotas
 from node.memory.writing.drafts import pop_suppressed
 from storage.content import normalize
-from storage.model import MemoryId, ScopeKind
+from storage.errors import Tombstoned
+from storage.model import AgentId, MemoryId, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows, removal_marks, tombstones, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
@@ -114,6 +115,8 @@ async def store_imported(
             await earlier_rows.check(tx, context.node.scopes.handle_key, line.origin(owner))
         opened = await _open_graphs(tx, context, owner, epochs, given, confined=confined)
         if line is not None and opened is not None:
+            if await removal_marks.is_any_purged(tx, context.node.mark_keys, _agents(line)):
+                raise Tombstoned("its agent was purged")
             is_new = await graphs.add_line(tx, opened.current, line.line_id(owner.user_id))
             if is_new:  # else it may have been restored on purpose
                 await check_line(tx, context.node, line, owner)
@@ -138,19 +141,45 @@ async def store_moved(
 async def _removed(
     tx: Tx, context: WriteContext, names: _Names, given: Related, line: ExportedMemory | None
 ) -> set[UUID]:
-    """The rows that were deleted or archived here, or whose copies were deleted."""
+    """The rows that were deleted or archived here, as originals or as the agent's copies.
+
+    A stored row counts more than a mark of its id, since it may be active again.
+    """
     if not given.changes_graph:
         return set()
+    owner = names.owner
     parents = [*given.entities, *given.aspects, *given.links]
-    ids = {row.id for kind in ("entities", "aliases", "proposals") for row in getattr(given, kind)}
-    origins = [x.id for x, _ in line.epochs if x.kind is ScopeKind.AGENT] if line else []
-    owned = {OwnedId(names.owner.agent_id, names.copy(each).bytes): each for each in ids}
-    owned |= {OwnedId(agent_id, each.bytes): each for agent_id in origins for each in ids}
-    removed = {owned[x] for x in await removal_marks.removed_ids(tx, context.node.mark_keys, owned)}
-    for agent_id in origins:
-        active = [row.id for row in parents if row.archived_at is None]
-        removed |= await related_rows.archived(tx, agent_id, active)
-    return removed
+    ids = {row.id for kind in WITH_IDS for row in getattr(given, kind)}
+    copiers = [
+        names,
+        *(_Names(x, keeps_ids=False) for x in await _former_owners(tx, context, owner)),
+    ]
+    owned = {OwnedId(owner.agent_id, x.copy(each).bytes): each for x in copiers for each in ids}
+    owned |= {
+        OwnedId(x, each.bytes): each for x in (owner.agent_id, *_agents(line)) for each in ids
+    }
+    here = await related_rows.are_archived(tx, {each.memory_id for each in owned})
+    absent = [each for each in owned if each.memory_id not in here]
+    removed = {
+        owned[x] for x in await removal_marks.removed_ids(tx, context.node.mark_keys, absent)
+    }
+    active = {row.id for row in parents if row.archived_at is None}
+    removed |= active & {each for one, each in owned.items() if here.get(one.memory_id)}
+    return {each for each in removed if names.copy(each).bytes not in here}
+
+
+async def _former_owners(tx: Tx, context: WriteContext, owner: Owner) -> list[Owner]:
+    """The owners of the user's imported graphs among the removed agents of the same name."""
+    left = await related_rows.removed_importers(tx, owner.user_id)
+    by_id = [(OwnedId(owner.agent_id, each.agent_id), each) for each in left]
+    if not by_id:
+        return []
+    same = await removal_marks.removed_ids(tx, context.node.mark_keys, [x for x, _ in by_id])
+    return [each for one, each in by_id if one in same]
+
+
+def _agents(line: ExportedMemory | None) -> list[AgentId]:
+    return [x.id for x, _ in line.epochs if x.kind is ScopeKind.AGENT] if line else []
 
 
 async def _unsuppressed(context: WriteContext, events: list[Event]) -> list[Event]:

@@ -156,7 +156,8 @@ async def archive_link(change: OntologyChange, given: ArchiveLink) -> dict[str, 
     # The reason is kept only in the log, since it may quote a text that is forgotten later.
     archived = replace(link, archived_at=change.now, archived_by=change.actor)
     await entity_links.update(change.tx, change.stamped(archived))
-    graph_removals.log_archived(change.tx, link.id)
+    removal = change.context.node.removal()
+    await graph_removals.note_archived(change.tx, removal, change.agent.id, link.id)
     return {"dependencyId": id_text(link.id), "archived": True}
 
 

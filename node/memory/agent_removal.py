@@ -5,6 +5,8 @@ A certified removal of everything is an erasure, which works after either.
 
 from __future__ import annotations
 
+from functools import partial
+
 import msgspec
 
 from node.agents.directory import DEFAULT_AGENT
@@ -13,7 +15,7 @@ from node.memory.forget import forget_all, forget_unshared
 from node.memory.modify import archive_all
 from storage.errors import Conflict
 from storage.model import AgentProfile
-from storage.rows.deletion import deletion_log
+from storage.rows.deletion import deletion_log, removal_marks
 from storage.rows.deletion.scopes import drop_epochs
 from storage.rows.memory import sessions
 
@@ -39,6 +41,8 @@ async def remove_agent(
     count = await archive_or_forget(context, agent, actor=actor)
     await context.registry.remove(agent)
     count += await archive_or_forget(context, agent, actor=actor)
+    mark = partial(removal_marks.mark_agent, is_purged=purge)
+    await context.db.transact(mark, context.node.removal(), agent)
     await context.db.transact(deletion_log.note, "agent_removed", (agent.id, purge))
     drop_epochs(context.epochs, agent.id)  # its cached generation numbers, which writes check
     if purge:

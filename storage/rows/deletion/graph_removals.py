@@ -8,25 +8,32 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
+from storage.model import AgentId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.rows.deletion import removal_marks
+from storage.rows.deletion.removal_marks import OwnedId, Removal
 from storage.rows.knowledge import graphs
 
 SQL = load("graph_removals")
 
 
-def log_archived(tx: Tx, row_id: bytes) -> None:
-    """Log that an entity, aspect or link was archived, or that an alias was deleted."""
+async def note_archived(tx: Tx, removal: Removal, agent_id: AgentId, row_id: bytes) -> None:
+    """Log that an entity, aspect or link was archived, or that an alias was deleted.
+
+    The mark of its id keeps it out of imports when the row is gone.
+    """
     tx.log_deletion("graph_rows", [row_id])
+    await removal_marks.mark_graph_rows(tx, removal, [OwnedId(agent_id, row_id)])
 
 
 def log_reactivated(tx: Tx, row_id: bytes) -> None:
-    """Cancel the earlier `log_archived` of an aspect or link."""
+    """Cancel the earlier `note_archived` of an aspect or link."""
     tx.log_deletion("recovered", [row_id])
 
 
 async def archive_again(tx: Tx, ids: Sequence[bytes], now: datetime, actor: str) -> None:
-    """Repeat what `log_archived` has logged. Idempotent."""
+    """Repeat what `note_archived` has logged. Idempotent."""
     await tx.execute(SQL.archive, ids=list(ids), now=now, actor=actor)
 
 

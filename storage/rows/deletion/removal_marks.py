@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from mnemesh.spool import MAX_AGE_DAYS
-from storage.model import AgentId, Hlc, MemoryId, ProjectId
+from storage.model import AgentId, AgentProfile, Hlc, MemoryId, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
 from storage.rows.deletion.mark_keys import MarkKeys
@@ -208,10 +208,29 @@ async def mark_lines(tx: Tx, removal: Removal, graphs: Sequence[int]) -> None:
 
 
 async def mark_graph_rows(tx: Tx, removal: Removal, ids: Collection[OwnedId]) -> None:
-    """Mark the ids of entities, aliases or proposals that are deleted on purpose."""
+    """Mark the ids of rows of a graph that are deleted or archived on purpose."""
     agents = await tx.fetch(SQL.graph_agents, ids=[*{each.agent_id for each in ids}])
     by_id = {row["agent_id"]: row for row in agents}
     await _add_ids(tx, removal, [(by_id[agent], one) for agent, one in ids if agent in by_id])
+
+
+async def mark_agent(tx: Tx, removal: Removal, agent: AgentProfile, *, is_purged: bool) -> None:
+    """Mark the id of a removed agent under its name, for a later agent of that name. Idempotent.
+
+    A purge instead marks the imported lines of its graphs, and its id without a name, as an
+    export has it.
+    """
+    owner = OwnerMarks.of(removal.keys, agent.name, None)
+    ids = [agent.id]
+    if is_purged:
+        await store_ids(tx, removal.erasure_id, [(removal.keys.of_id(agent.id), None)])
+        ids = [row[0] for row in await tx.fetch(SQL.lines_of_agent, agent_id=agent.id)]
+    await store_ids(tx, removal.erasure_id, [(owner.memory(each), owner.agent()) for each in ids])
+
+
+async def is_any_purged(tx: Tx, keys: MarkKeys, agent_ids: Sequence[AgentId]) -> bool:
+    """Whether one of these agents was purged on this node."""
+    return bool(await tx.fetch(SQL.marked_ids, marks=[*map(keys.of_id, agent_ids)]))
 
 
 async def _add_ids(tx: Tx, removal: Removal, ids: Sequence[tuple[Record, MemoryId]]) -> None:

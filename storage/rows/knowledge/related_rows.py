@@ -206,10 +206,15 @@ async def owned_in_graphs(tx: Tx, ids: Sequence[int]) -> list[OwnedId]:
     return [OwnedId(*row) for row in await tx.fetch(SQL.owned_in_graphs, graphs=ids)]
 
 
-async def archived(tx: Tx, agent_id: AgentId, ids: Collection[UUID]) -> set[UUID]:
-    """Those of an agent's entities, aspects and links that an operation has archived."""
-    rows = await tx.fetch(SQL.archived, agent_id=agent_id, ids=_raw(ids))
-    return {UUID(bytes=one) for (one,) in rows}
+async def are_archived(tx: Tx, ids: Collection[bytes]) -> dict[bytes, bool]:
+    """For those that are stored entities, aspects or links, whether an operation archived them."""
+    return {row[0]: row[1] for row in await tx.fetch(SQL.are_archived, ids=list(ids))}
+
+
+async def removed_importers(tx: Tx, user_id: UserId | None) -> list[Owner]:
+    """The owners of a user's graphs that have imported lines, and whose agents were removed."""
+    rows = await tx.fetch(SQL.removed_importers, user_id=user_id)
+    return [Owner(row["agent_id"], row["project_id"], user_id) for row in rows]
 
 
 async def find_equal(tx: Tx, own: Sequence[int], kind: str, rows: Sequence[Any]) -> dict[int, UUID]:

@@ -210,16 +210,28 @@ SELECT g.agent_id, r.id FROM graphs g CROSS JOIN LATERAL (
     UNION ALL SELECT id FROM ontology_proposals WHERE graph_id = g.graph_id) r
 WHERE g.graph_id = ANY (:graphs::integer[]);
 
--- name: archived
--- Those of an agent's entities, aspects and links that were archived by themselves, and not by a merge or with a source.
-SELECT r.id FROM (
-    SELECT id::bytea, graph_id FROM entities
-    WHERE id = ANY (:ids::bytea[]) AND archived_at IS NOT NULL AND coalesce(archive_reason, '') NOT LIKE 'Merged into %'
-    UNION ALL SELECT id, graph_id FROM entity_aspects
-    WHERE id = ANY (:ids::bytea[]) AND archived_at IS NOT NULL AND coalesce(archive_reason, '') NOT LIKE 'Merged into %'
-    UNION ALL SELECT id, graph_id FROM entity_dependencies
-    WHERE id = ANY (:ids::bytea[]) AND archived_at IS NOT NULL AND archive_reason IS NULL OFFSET 0) r
-JOIN graphs g USING (graph_id) WHERE g.agent_id = :agent_id;
+-- name: are_archived
+-- Entities, aspects and links, and whether they were archived by themselves, and not by a merge or with a source.
+SELECT id::bytea, archived_at IS NOT NULL AND coalesce(archive_reason, '') NOT LIKE 'Merged into %'
+FROM entities WHERE id = ANY (:ids::bytea[])
+UNION ALL SELECT id, archived_at IS NOT NULL AND coalesce(archive_reason, '') NOT LIKE 'Merged into %'
+FROM entity_aspects WHERE id = ANY (:ids::bytea[])
+UNION ALL SELECT id, archived_at IS NOT NULL AND archive_reason IS NULL
+FROM entity_dependencies WHERE id = ANY (:ids::bytea[]);
+
+-- name: removed_importers
+-- The agents and projects of a user's graphs that have imported lines, and whose agents were removed.
+-- The recursion visits each agent once, however many users it has.
+WITH RECURSIVE owners (agent_id) AS (
+    (SELECT agent_id FROM graphs ORDER BY agent_id LIMIT 1)
+    UNION ALL
+    SELECT (SELECT g.agent_id FROM graphs g WHERE g.agent_id > o.agent_id ORDER BY g.agent_id LIMIT 1)
+    FROM owners o WHERE o.agent_id IS NOT NULL
+)
+SELECT g.agent_id, g.project_id FROM owners o CROSS JOIN LATERAL (
+    SELECT agent_id, project_id FROM graphs
+    WHERE agent_id = o.agent_id AND user_key(user_id) = user_key(:user_id::text) AND line_ids IS NOT NULL OFFSET 0) g
+WHERE NOT EXISTS (SELECT FROM agents a WHERE a.agent_id = o.agent_id);
 
 -- name: equal_entities
 -- For each active entity, an active one with its name and type, or else one that was archived after its last change.

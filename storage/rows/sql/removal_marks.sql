@@ -32,6 +32,10 @@ WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[]) AND (:with_present OR m.forme
 SELECT a.name AS agent, g.user_id, g.line_ids AS ids FROM graphs g JOIN agents a ON a.agent_id = g.agent_id
 WHERE g.graph_id = ANY (:graphs::integer[]) AND g.line_ids IS NOT NULL;
 
+-- name: lines_of_agent
+-- The ids of the imported lines of an agent's graphs.
+SELECT DISTINCT unnest(line_ids) FROM graphs WHERE agent_id = :agent_id;
+
 -- name: add_ids
 -- Store the marks of ids.
 INSERT INTO erased_imports (id_mark, erasure_id, agent_mark)

@@ -108,6 +108,33 @@ async def test_a_users_forgotten_graph_stays_empty(site: Site, way: str) -> None
         assert (await uma(history)("list_proposals"))["items"] == []
 
 
+@pytest.mark.parametrize("is_undone", [False])
+async def test_what_was_archived_is_not_imported_again(site: Site, is_undone: bool) -> None:
+    async with AsyncExitStack() as stack:
+        history = await begin(site, stack, "backup")
+        caller = uma(history)
+        await fill_graph(uma(history, "bob"))
+        await uma(history, "bob").change("create_entity", name="Pharmacy")
+        lines = await uma(history, "bob").export()
+        await history.take("backup")
+        await caller.take(lines, to_user=UMA)
+        before = await graph_rows(history)
+        (link,) = (await caller("list_links", entity="Doctor"))["items"]
+        await caller.change("archive_aspect", entity="Clinic", aspect="visits")
+        await caller.change("archive_link", link=link["id"])
+        await caller.change("archive_entity", entity="Pharmacy")
+        if is_undone:
+            await caller.change("create_aspect", entity="Clinic", name="visits")
+            await caller.change(
+                "create_link", source_entity="Uma", target_entity="Doctor", link_type="uses"
+            )
+        kept = await graph_rows(history)
+        assert len(before - kept) == (1 if is_undone else 3)
+        await history.take("go_back")
+        await uma(history).take(lines, to_user=UMA)
+        assert await graph_rows(history) == kept
+
+
 @pytest.mark.parametrize("is_undone", [False, True])
 async def test_what_was_archived_in_a_graph_stays_archived(site: Site, is_undone: bool) -> None:
     async with AsyncExitStack() as stack:

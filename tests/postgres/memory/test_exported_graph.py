@@ -18,6 +18,7 @@ from node.cli.importing import run
 from node.cli.main import cli
 from node.knowledge import exporting
 from node.memory import reads
+from node.memory.agent_removal import remove_agent
 from node.memory.operations import exports
 from node.memory.superseding import corrections
 from node.privacy import asks
@@ -93,6 +94,74 @@ async def test_an_agent_does_not_get_back_what_it_forgot_since_its_export(edge: 
     before = await giver.answers()
     assert (await giver.take(lines))["stored"] == 0
     assert await giver.answers() == before
+
+
+async def add_again(edge: Edge, name: str, *, purge: bool) -> None:
+    context = edge.services.writing
+    await remove_agent(context, await edge.world.agent(name), purge=purge)
+    await edge.world.agent(name)
+
+
+@pytest.mark.parametrize("user", [None, "ann"])
+@pytest.mark.parametrize(
+    ("purged", "importer"), [("giver", "giver"), ("taker", "taker"), ("giver", "third")]
+)
+async def test_the_graph_of_a_purged_agent_stays_out(
+    edge: Edge, purged: str, importer: str, user: str | None
+) -> None:
+    giver, taker = await agents(edge, user)
+    await edge.world.agent("third")
+    await giver.change("create_link", **LINK)
+    lines = await giver.export()
+    await taker.take(lines)
+    await add_again(edge, purged, purge=True)
+    caller = Caller(edge.services, importer, user)
+    assert (await caller.take(lines))["refused"] == 1
+    assert await caller.names() == []
+    await caller.take(lines, restore=True)
+    assert await caller.names() == (["Drugco", "The user"] if purged == "taker" else [])
+
+
+@pytest.mark.parametrize("name", ["giver", "taker"])
+async def test_removed_rows_stay_out_of_an_agent_that_is_added_again(edge: Edge, name: str) -> None:
+    giver, taker = await agents(edge)
+    await giver.change("create_link", **LINK)
+    await giver.change("create_entity", name="Harbour")
+    await giver.change("create_entity_alias", entity="Drugco", alias="Pills")
+    lines = await giver.export()
+    await taker.take(lines)
+    caller = Caller(edge.services, name, "ann")
+    (alias,) = (await caller("list_aliases", entity="Drugco"))["items"]
+    await caller.change("archive_entity_alias", entity="Drugco", alias_id=alias["id"])
+    await remove(edge, caller, "link")
+    await remove(edge, caller, "entity")
+    await add_again(edge, name, purge=False)
+    await caller.take(lines)
+    assert await caller.names() == ["Drugco", "The user"]
+    for listing in ("list_aliases", "list_links"):
+        assert (await caller(listing, entity="Drugco"))["items"] == []
+
+
+async def test_an_archived_link_stays_out_after_its_entity_has_gone(edge: Edge) -> None:
+    giver, _ = await agents(edge)
+    await giver.note(NOTE, MEDICATION | {"value": "takes lithium"})
+    await giver.change("create_link", **LINK)
+    lines = await giver.export()
+    (link,) = (await giver("list_links", entity="Drugco"))["items"]
+    await giver.change("archive_link", link=link["id"])
+    await giver("forget", id=await giver.id_of(NOTE))
+    assert await edge.world.rows("SELECT FROM entity_dependencies") == []
+    await giver.take(lines)
+    assert await edge.world.rows("SELECT FROM entity_dependencies") == []
+
+
+async def test_a_link_that_is_active_again_is_imported(edge: Edge) -> None:
+    giver, taker = await agents(edge)
+    await giver.change("create_link", **LINK)
+    await remove(edge, giver, "link")
+    await giver.change("create_link", **LINK)
+    await taker.take(await giver.export())
+    assert len((await taker("list_links", entity="Drugco"))["items"]) == 1
 
 
 async def remove(edge: Edge, agent: Caller, kind: str) -> None:

@@ -98,7 +98,8 @@ async def create_link(change: OntologyChange, given: CreateLink) -> dict[str, An
         await change.rows.put_link(link)
     is_reactivated = former is not None and former.archived_at is not None
     if is_reactivated:
-        graph_removals.log_reactivated(change.tx, link.id)
+        keys = change.context.node.mark_keys
+        await graph_removals.note_reactivated(change.tx, keys, change.agent.id, link.id)
     return {
         "dependencyId": id_text(link.id),
         "sourceId": id_text(source.id),

@@ -262,7 +262,8 @@ class OntologyChange:
             await self.rows.add_aspect(made)
             return made
         if found.archived_at is not None:
-            graph_removals.log_reactivated(self.tx, found.id)
+            keys = self.context.node.mark_keys
+            await graph_removals.note_reactivated(self.tx, keys, self.agent.id, found.id)
         changed = replace(unarchived(found), weight=found.weight if weight is None else weight)
         if changed != found:
             await self.save_aspect(changed)

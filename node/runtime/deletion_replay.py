@@ -395,6 +395,7 @@ STEPS: Final[Mapping[str, Callable[[Entry, Any], Awaitable[object]]]] = {
     "marks": lambda entry, value: removal_marks.store(entry.tx, value),
     "imported_texts": _imported_texts,
     "imported_ids": lambda entry, value: removal_marks.store_ids(entry.tx, *value),
+    "unmarked_ids": lambda entry, marks: removal_marks.drop_ids(entry.tx, marks),
     "graph_rows": _graph_rows,
     "graph_emptied": lambda entry, ids: graph_removals.empty_again(entry.tx, ids),
     "restricted": _restricted,

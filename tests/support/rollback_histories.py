@@ -190,11 +190,14 @@ class RollbackHistory:
         await caller("forget", ids=[result["id"]])
 
     async def forget_graph(self, _: int) -> None:
-        """Archive a user's entity that has a claim, and then remove their whole graph."""
+        """Archive rows of a user's graph, bring one back, and then remove the whole graph."""
         caller = Caller(self.edge.services, AGENTS[0], USERS[1])
         for value in ("grass", "hay"):
             claim = {"entity": "quagga", "aspect": "food", "claim_key": "main", "value": value}
             await caller.change("set_claim_value", **claim)
+        await caller.change("create_aspect", entity="quagga", name="stripes")
+        await caller.change("archive_aspect", entity="quagga", aspect="stripes")
+        await caller.change("create_aspect", entity="quagga", name="stripes")
         await caller.change("archive_entity", entity="quagga")
         await caller("forget_user_graph")
 

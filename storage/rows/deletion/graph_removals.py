@@ -12,6 +12,7 @@ from storage.model import AgentId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.deletion import removal_marks
+from storage.rows.deletion.mark_keys import MarkKeys
 from storage.rows.deletion.removal_marks import OwnedId, Removal
 from storage.rows.knowledge import graphs
 
@@ -27,9 +28,10 @@ async def note_archived(tx: Tx, removal: Removal, agent_id: AgentId, row_id: byt
     await removal_marks.mark_graph_rows(tx, removal, [OwnedId(agent_id, row_id)])
 
 
-def log_reactivated(tx: Tx, row_id: bytes) -> None:
+async def note_reactivated(tx: Tx, keys: MarkKeys, agent_id: AgentId, row_id: bytes) -> None:
     """Cancel the earlier `note_archived` of an aspect or link."""
     tx.log_deletion("recovered", [row_id])
+    await removal_marks.unmark_graph_row(tx, keys, OwnedId(agent_id, row_id))
 
 
 async def archive_again(tx: Tx, ids: Sequence[bytes], now: datetime, actor: str) -> None:

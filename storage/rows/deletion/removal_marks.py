@@ -214,6 +214,18 @@ async def mark_graph_rows(tx: Tx, removal: Removal, ids: Collection[OwnedId]) ->
     await _add_ids(tx, removal, [(by_id[agent], one) for agent, one in ids if agent in by_id])
 
 
+async def unmark_graph_row(tx: Tx, keys: MarkKeys, row: OwnedId) -> None:
+    """Undo `mark_graph_rows` for a row that is active again."""
+    for agent in await tx.fetch(SQL.agent_names, ids=[row.agent_id]):
+        await drop_ids(tx, [OwnerMarks.of(keys, agent["name"], None).memory(row.memory_id)])
+
+
+async def drop_ids(tx: Tx, marks: Sequence[bytes]) -> None:
+    """Delete marks of ids, and log that. Idempotent."""
+    await tx.execute(SQL.drop_ids, marks=list(marks))
+    tx.log_deletion("unmarked_ids", marks)
+
+
 async def mark_agent(tx: Tx, removal: Removal, agent: AgentProfile, *, is_purged: bool) -> None:
     """Mark the id of a removed agent under its name, for a later agent of that name. Idempotent.
 

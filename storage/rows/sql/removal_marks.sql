@@ -42,6 +42,10 @@ INSERT INTO erased_imports (id_mark, erasure_id, agent_mark)
 SELECT mark, :erasure_id, agent_mark FROM unnest(:marks::bytea[], :agent_marks::bytea[]) AS given (mark, agent_mark)
 ON CONFLICT DO NOTHING;
 
+-- name: drop_ids
+-- Delete marks of ids.
+DELETE FROM erased_imports WHERE id_mark = ANY (:marks::bytea[]);
+
 -- name: marked_ids
 -- Those of the marks of ids that are stored.
 SELECT id_mark FROM erased_imports WHERE id_mark = ANY (:marks::bytea[]);

@@ -108,7 +108,7 @@ async def test_a_users_forgotten_graph_stays_empty(site: Site, way: str) -> None
         assert (await uma(history)("list_proposals"))["items"] == []
 
 
-@pytest.mark.parametrize("is_undone", [False])
+@pytest.mark.parametrize("is_undone", [False, True])
 async def test_what_was_archived_is_not_imported_again(site: Site, is_undone: bool) -> None:
     async with AsyncExitStack() as stack:
         history = await begin(site, stack, "backup")

@@ -34,7 +34,7 @@ LOGGED = {
     "entity_aliases": "graph_rows",
     "entity_aspects": "graph_rows",
     "entity_dependencies": "graph_rows",
-    "erased_imports": "imported_texts imported_ids",
+    "erased_imports": "imported_texts imported_ids unmarked_ids",
     "erasure_documents": "document",
     "erasure_holds": "hold released",
     "fences": "fence",

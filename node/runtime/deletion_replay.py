@@ -268,6 +268,10 @@ async def _hidden(entry: Entry, value: Any) -> None:
     ids = entry.unrecovered(logged)
     await _soft_delete(entry, ids, cause)
     await memories.set_cause(entry.tx, ids, cause)  # of those that were hidden already
+    if cause is Cause.CALLER:  # without a row, only a mark keeps it out of another import
+        lost = {*ids} - {row.id for row in await memories.by_ids(entry.tx, ids)}
+        marks = [(entry.node.mark_keys.of_id(each), None) for each in lost]
+        await removal_marks.store_ids(entry.tx, "", marks)
 
 
 async def _deleted(entry: Entry, ids: Sequence[MemoryId]) -> None:

@@ -169,3 +169,17 @@ async def test_an_archived_claim_does_not_get_its_former_value(site: Site) -> No
         await uma(history).change("archive_entity", entity="Kim")
         await history.take("go_back")
         assert (await uma(history)("recall", query="Where does Kim live?"))["results"] == []
+
+
+async def test_a_copy_that_was_deleted_after_the_backup_stays_out(site: Site) -> None:
+    async with AsyncExitStack() as stack:
+        history = await begin(site, stack, "backup")
+        for text in (SICK, "The quagga likes hay."):
+            await uma(history, "bob").note(text)
+        lines = await uma(history, "bob").export()
+        await history.take("backup")
+        sick, _ = (await uma(history).take(lines, to_user=UMA))["results"]
+        await uma(history)("delete", ids=[sick["id"]])
+        await history.take("go_back")
+        assert (await uma(history).take(lines, to_user=UMA))["refused"] == 1
+        assert await uma(history).texts() == {"The quagga likes hay."}

@@ -1,4 +1,4 @@
-"""One end user's data, by their id: erase, report, export, restrict and hold it.
+"""One end user's data, by their id: erase, report and export it.
 
 The id is always in the request's body, never in its path, which proxies log.
 """
@@ -8,12 +8,11 @@ from __future__ import annotations
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Annotated, cast
 
 import trio
-from msgspec import UNSET, structs
+from msgspec import structs
 
-from erasure import backup_keys, legal_holds, user_records, users
+from erasure import backup_keys, user_records, users
 from erasure.erasure_context import HoldInForce
 from erasure.progress import are_confirmed
 from erasure.requests import ErasureStatus
@@ -22,16 +21,14 @@ from erasure.tombstone import NoSigningKey
 from gossip.drivers.deletions.officer_exchange import NotAnswered
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
-from node.api.inputs import Day, Input, Name, SequenceNumber, UserName, described
+from node.api.inputs import Input, Name, UserName
 from node.api.operation import Call, operation
-from node.api.results import Omittable, Result, Time, encode
+from node.api.results import Time, encode
 from node.api.route import NDJSON, Reply, Route
 from node.memory.forget import MAX_IDS
 from node.memory.operations.exports import ExportLine, export_lines
-from node.privacy import asks, restriction
+from node.privacy import restriction
 from node.privacy.members import ask_holdings
-from node.privacy.operations import reach
-from node.privacy.operations.desk import OfficersDesk
 from node.privacy.operations.erasures import (
     READERS,
     RequestInput,
@@ -47,16 +44,8 @@ from node.privacy.operations.holdings import (
     past_erasures,
     read_erasures,
 )
-from node.privacy.operations.holds import (
-    RESTRICTION_STEP,
-    HoldInfo,
-    Label,
-    hold_everywhere,
-    hold_facts,
-)
 from node.privacy.operations.leftovers import with_leftovers
 from node.privacy.operations.names import key_holder_names
-from node.privacy.operations.reach import NodeReached
 from node.privacy.operations.results import begun_erasure
 from node.privacy.operations.user_lines import UserRecord, exportable, records_of
 from node.privacy.operations.waiting import await_erasures
@@ -70,7 +59,6 @@ from storage.rows.deletion import holdings, user_scopes
 from storage.rows.deletion.holdings import PeerCopies
 from storage.rows.knowledge import related_rows
 from storage.rows.privacy import restrictions
-from storage.rows.privacy.personal_texts import TextFilter
 from storage.user_scope import UserScope
 
 
@@ -105,32 +93,6 @@ class EraseUserInput(RequestInput):
     wait: bool = True  # false: answer 202 if there is no certificate after 5 seconds
 
 
-@dataclass(slots=True, kw_only=True)
-class LiftUserInput(ExportUserInput):
-    """A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes."""
-
-
-@dataclass(slots=True, kw_only=True)
-class RestrictUserInput(LiftUserInput):
-    """A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
-
-    `subject_request` is the number of a request in the register, which then has the nodes that
-    were not reached as `missing_nodes`.
-    """
-
-    subject_request: SequenceNumber = None
-
-
-@dataclass(slots=True, kw_only=True)
-class HoldUserInput(UserInput):
-    """The user whose memories are held, and why. `repeats` is as for `place_hold`."""
-
-    ground: Annotated[str, described(enum=sorted(legal_holds.GROUNDS))]  # its legal basis
-    by: Label | None = None
-    review_date: Day = None
-    repeats: SequenceNumber = None
-
-
 class UserReport(Holdings):
     """What a node holds for a user: counts, names and dates, but no content."""
 
@@ -145,16 +107,7 @@ class UserReport(Holdings):
     other_agents: list[str]  # agents outside this report with data for the same user
 
 
-class UserRestriction(Result):
-    """Whether the user is restricted now, and how many memories the call hid or restored here."""
-
-    restricted: bool
-    changed: int
-    other_nodes: list[str]  # members that may have their own data for the user
-    nodes: Omittable[list[NodeReached]] = UNSET  # the members that were asked to do the same
-
-
-async def _user(call: Call, given: UserInput | EraseUserInput) -> UserScope:
+async def user_of(call: Call, given: UserInput | EraseUserInput) -> UserScope:
     """The scope of an input. Raises InvalidInput, NotFound, AccessDenied, ScopeErased."""
     owner: Scope | str
     if given.project is not None:
@@ -201,7 +154,7 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
     if covered:
         begun = await _erase_each(call, given, covered)
     else:
-        covered = [await _user(call, given)]
+        covered = [await user_of(call, given)]
         begun = [await _erase(call, given, covered[0])]
     found = begun[0]
     ids = [each.erasure_id for each in begun if each.erasure_id is not None]
@@ -364,7 +317,7 @@ async def _count_rows(tx: Tx, user: UserScope) -> dict[str, int]:
 )
 async def report_user(call: Call, given: UserInput) -> UserReport:
     """What this node holds for a user, who may read it, and how long it is kept."""
-    user = await _user(call, given)
+    user = await user_of(call, given)
     services = call.services
     node = services.local
     db = services.db
@@ -394,11 +347,11 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
 
 
 async def owner_of(call: Call, given: ExportUserInput) -> Scope | None:
-    """The agent or project of an input, or None for all agents. Raises as `_user`."""
+    """The agent or project of an input, or None for all agents. Raises as `user_of`."""
     if given.all_agents:
         _check_all_agents(call, given)
         return None
-    return (await _user(call, given)).owner
+    return (await user_of(call, given)).owner
 
 
 async def _exported_scopes(call: Call, given: ExportUserInput) -> list[UserScope]:
@@ -472,57 +425,3 @@ async def export_user_records(call: Call, given: ExportUserInput) -> Reply[UserR
                 yield b"".join(encode(each) + b"\n" for each in found)
 
     return Reply(stream=lines(), media_type=NDJSON)
-
-
-@operation(Permission.ERASE, Route("POST", "/api/users/restrict"), rate="admin")
-async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction:
-    """Hide a user's memories from all agents and peers, and refuse new ones, until it is lifted.
-
-    Unless it is for one agent, every member that allows this node does the same; `nodes` names the
-    others.
-    """
-    whose = TextFilter(given.user_id, await owner_of(call, given))
-    await reach.check_request(call, given.subject_request)
-    done = await _change_everywhere(call, asks.Restrict(whose, call.services.local.wall()))
-    await reach.note_step(call, given.subject_request, RESTRICTION_STEP, whose, done.nodes or ())
-    return done
-
-
-@operation(Permission.ERASE, Route("POST", "/api/users/unrestrict"), rate="admin")
-async def unrestrict_user(call: Call, given: LiftUserInput) -> UserRestriction:
-    """Lift the restriction of a user and of all their memories, on the same nodes."""
-    whose = TextFilter(given.user_id, await owner_of(call, given))
-    return await _change_everywhere(call, asks.Lift(whose))
-
-
-async def _change_everywhere(call: Call, ask: asks.Restrict | asks.Lift) -> UserRestriction:
-    services = call.services
-    here = cast("asks.Changed", await OfficersDesk(services).answer(ask, call.credential.actor))
-    homes = reach.homes_of(call, ask.whose.owner)
-    nodes = await reach.change_members(call, dict.fromkeys(homes, (ask,)))
-    others = await _other_nodes(call, ask.whose)
-    return UserRestriction(isinstance(ask, asks.Restrict), here.count, others, nodes or UNSET)
-
-
-async def _other_nodes(call: Call, whose: TextFilter) -> list[str]:
-    """The other members that have their own agents in the scope."""
-    if whose.owner is None or whose.user_id is None:
-        return [each.hex() for each in reach.members_of(call, None)]
-    if whose.owner.project_id is None:
-        return []
-    user = UserScope.of(whose.owner, whose.user_id)
-    members = await call.services.db.read(users.members, call.services.local, user)
-    return sorted(each.hex() for each in members)
-
-
-@operation(Permission.ERASE, Route("POST", "/api/users/hold"), rate="admin")
-async def hold_user(call: Call, given: HoldUserInput) -> HoldInfo:
-    """Protect a user's present and future memories from deletion until the hold is released.
-
-    Every member of the project that allows this node places the same hold.
-    """
-    facts = hold_facts(call, given.ground, given.by, given.review_date)
-    user = await _user(call, given)
-    return await hold_everywhere(
-        call, user, TextFilter(given.user_id, user.owner), facts, given.repeats
-    )

@@ -50,7 +50,7 @@ from storage.rows.deletion import (
 )
 from storage.rows.deletion.erasure_items import HELD, LEAF_BYTES, LeafBatch, split
 from storage.rows.deletion.scopes import ScopedTable
-from storage.rows.privacy import suppressed_texts
+from storage.rows.privacy import orders, suppressed_texts
 from storage.text.terms import all_of
 from storage.user_scope import UserScope
 
@@ -466,6 +466,11 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
         what = "plain hashes of user ids"
         why = "find what a legal hold on the user covers"
         kept.append(Retained(what, held, why, "legal", _UNTIL_RELEASE))
+    if isinstance(scope, UserScope) and (placed := await orders.count_of_user(tx, scope.digest)):
+        what = "user ids in holds and restrictions"
+        kept.append(
+            Retained(what, placed, "apply and end them on all nodes", "legal", "order ends")
+        )
     tombs, copies = await tombstones.count_evidence(
         tx, run.id, scope.agent_id, scope.project_id, run.bounds.selected
     )

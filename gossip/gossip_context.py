@@ -18,6 +18,7 @@ from gossip.drivers.copies.second_copies import SecondCopies
 from gossip.drivers.copies.walk_driver import WalkDriver
 from gossip.drivers.copies.walk_starts import WalkStarts
 from gossip.drivers.deletions.officer_exchange import OfficerExchange
+from gossip.drivers.deletions.order_exchange import OrderExchange
 from gossip.drivers.deletions.outbox_sender import Outbox
 from gossip.drivers.deletions.outbox_sync import Deletions
 from gossip.drivers.deletions.position_exchange import Positions
@@ -122,6 +123,7 @@ class GossipContext:
             count=replica.hooks.count,
             rng=self.rng,
         )
+        self.orders = OrderExchange(replica, self.outbox_due)
         self.tombstone_walks = TombstoneWalks(
             db, self.audience.surroundings, self.members.tell, self.rng
         )

@@ -15,9 +15,10 @@ from erasure.user_holdings import SpooledUser
 from gossip.cores.profile import AgentInterest, Subscription
 from gossip.wire.first_contact import Check, Redeem, Reply
 from gossip.wire.messages import Ask, SubjectAsk
-from storage.model import Hlc, Memory, MemoryId, ProjectId
+from storage.model import Hlc, Memory, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows.memory.memories import StoredMemory
+from storage.rows.privacy.orders import Answer
 
 StoredHook: TypeAlias = Callable[[Sequence[StoredMemory]], Awaitable[None]]
 ForgottenHook: TypeAlias = Callable[[Sequence[MemoryId]], Awaitable[None]]
@@ -68,6 +69,8 @@ class MeshHooks:
     find_subject: SubjectSearch
     # stores what is in buffers, before tables are searched; returns whose turns still wait
     store_waiting: Callable[[], Awaitable[set[SpooledUser]]]
+    # puts the record of a hold or restriction from a peer into effect
+    take_order: Callable[[bytes, NodeId], Awaitable[Answer]]
     answer_ticket: Callable[[Check | Redeem], Awaitable[Reply]]  # of a node that wants to join
     # the stored form of the vectors of texts, without those that the model refuses
     embed: Callable[[Mapping[int, str]], Awaitable[Mapping[int, NDArray[np.float32]]]]

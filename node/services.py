@@ -31,6 +31,7 @@ from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.memory.writing.scrubbing import Scrubbing
 from node.privacy.finder import SubjectFinder
+from node.privacy.orders import Orders
 from node.process.barrier import Barrier
 from node.process.clock_reserve import ClockReserveKeeper
 from node.process.lifecycle import Lifecycle
@@ -118,6 +119,7 @@ class Services:
     sessions: Sessions
     spool: Spool  # stores what hooks and adapters have left
     embedders: tuple[MonitoredEmbedder, MonitoredEmbedder]  # of documents and of queries
+    orders: Orders  # holds and restrictions
     subjects: SubjectFinder  # searches for a person's data
     # stores what is in buffers, before tables are searched; returns whose turns still wait
     store_waiting: Callable[[], Awaitable[set[SpooledUser]]]

@@ -48,12 +48,16 @@ KEPT: Final = {
         "Codes made from the texts of notes, and from the ids of conversations, requests and their "
         "owners. They keep an open chat or a delayed request from storing the data again"
     ),
+    "user ids in holds and restrictions": (
+        "The user's id, encrypted or as a code, in a hold or a restriction that names them"
+    ),
     "holder and delivery rows of peers": "A list of the nodes that had copies, to notify them",
 }
 """What certificates list as retained, in plain words."""
 TERMS: Final = {
     "permanent": "Kept permanently",
     "tombstones stable": "Kept until no old copy can arrive any more",
+    "order ends": "Kept until the hold or restriction has ended on all nodes",
     "release": "Kept until the legal hold is released",
 }
 LATER_DELETIONS: Final = {

@@ -14,7 +14,8 @@ from gossip.drivers.copies import repair
 from gossip.drivers.copies.comparison_server import ComparisonServer
 from gossip.drivers.copies.diff_lists import RETRY_MS
 from gossip.drivers.copies.diff_repair import DiffPuller, Pulled
-from gossip.drivers.deletions import outbox_sync
+from gossip.drivers.deletions import order_exchange, outbox_sync
+from gossip.drivers.deletions.order_exchange import OrderSession
 from gossip.drivers.deletions.outbox_sender import OutboxSender
 from gossip.drivers.deletions.position_exchange import PositionExchange
 from gossip.drivers.deletions.tombstone_repair import TombstonePuller
@@ -75,7 +76,8 @@ class RepairSession:
         self._channel = channel
         self._post = post
         self._enqueue = enqueue
-        self._tombstones = TombstonePuller(mesh.tombstone_repair, channel, self._apply)
+        self._tombstones = TombstonePuller(mesh.tombstone_repair, channel, self._apply_pulled)
+        self._orders = OrderSession(mesh.orders, channel)
         self._diffs = DiffPuller(mesh.diff_repair, channel, fetch)
         self._comparisons = ComparisonServer(mesh.replica, mesh.cards, channel)
         self._positions = PositionExchange(mesh.replica, mesh.positions, channel)
@@ -89,19 +91,25 @@ class RepairSession:
         self._renewals = TokenBucket(RENEWALS_PER_MIN, MINUTE, self._opened_ms)
 
     async def open(self) -> None:
-        """Send this node's positions, which must precede all else on the link."""
+        """Send this node's positions and its list of orders, which precede all else on the link."""
         for project in sorted(self._channel.shared_projects):
             await self._positions.tell(project)
+        await self._orders.open()
 
     async def run(self) -> None:
         """Send this node's outbox and take the peer's offers until the link ends."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(retry_if_busy, self._outbox.run)
+            nursery.start_soon(self._orders.run)
+            nursery.start_soon(self._send_outbox)
             async for offer in self._offers:
                 try:
                     self._post(await retry_if_busy(self._tombstones.take_offer, offer))
                 except trio.TooSlowError:  # the peer offers them again
                     self._mesh.replica.hooks.count("repair_sessions_total", "timeout")
+
+    async def _send_outbox(self) -> None:
+        await self._orders.await_list()
+        await retry_if_busy(self._outbox.run)
 
     def close(self) -> None:
         """Note that the peer has no link now. Projects without an answer keep their deadline."""
@@ -133,6 +141,7 @@ class RepairSession:
         mesh.tombstone_repair.begin(peer, project)
         stalls = mesh.replica.quarantines.stalls
         in_sync = await self._tombstones.pull(project)
+        await self._orders.await_missing()  # a restored node must not serve without them
         if stalls != mesh.replica.quarantines.stalls:  # the answer may predate the stall
             return RETRY_MS
         if mesh.positions.is_refused(peer, project):  # the peer's position has arrived meanwhile
@@ -191,11 +200,11 @@ class RepairSession:
             case Delivered(topic=Topic.NOTICE) if mesh.links.has_twin(channel.peer_id):
                 return  # it stays in the outbox, so that the other machine gets it too
             case Delivered() if message.nonce == channel.own_nonce:
+                if message.topic in order_exchange.TOPICS:
+                    await self._orders.take_receipt(message)
                 await self._outbox.take_receipt(message)
             case Deliver():
-                answer = await mesh.deletions.take_document(channel, self._documents, message)
-                if answer is not None:
-                    self._post(answer)
+                await self._take_piece(message)
             case TombPull():
                 self._enqueue(partial(self._serve_tombstones, message))
             case TombFetch():
@@ -216,6 +225,21 @@ class RepairSession:
                 await self._positions.take(message)
             case _:
                 return
+
+    async def _take_piece(self, message: Deliver) -> None:
+        body = self._documents.add(message)
+        if body is None:
+            return
+        if message.topic in order_exchange.TOPICS:
+            answer = await self._orders.take(message, body)
+        else:
+            answer = await self._mesh.deletions.take_document(self._channel, message, body)
+        if answer is not None:
+            self._post(answer)
+
+    async def _apply_pulled(self, wires: Sequence[bytes]) -> dict[bytes, str]:
+        await self._orders.await_missing()
+        return await self._apply(wires)
 
     async def _apply(self, wires: Sequence[bytes]) -> dict[bytes, str]:
         self._mesh.replica.hooks.count("repair_items_total", "deletions", len(wires))

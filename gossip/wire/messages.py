@@ -100,6 +100,9 @@ class Topic(StrEnum):
     NOTICE = "erasure.notice"  # asks a peer with a copy to erase
     DOCUMENT = "erasure.document"  # a signed erasure document
     LEDGER_HEAD = "ledger.head"  # a signed tree head of the erasure audit log
+    ORDER_PLACED = "order.placed"  # a signed hold or restriction
+    ORDER_ENDED = "order.ended"  # its signed end
+    ORDER_LIST = "order.list"  # the orders that the sender has; it gets no `Delivered`
 
 
 class LinkUse(StrEnum):
@@ -370,7 +373,7 @@ class Delivered(_Fields, frozen=True, tag=31):
     topic: Topic
     subject: Annotated[bytes, Meta(max_length=64)]
     status: DeliveredStatus
-    reason: ShortReason  # why it was refused, else empty
+    reason: ShortReason  # why it was refused; for an order, the verdict and a count
     nonce: Id16  # of the receiver's hello on this link
 
 

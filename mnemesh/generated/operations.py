@@ -1284,6 +1284,16 @@ class Operations:
         )
 
     @api_method
+    def end_restriction(self, id: int) -> types.PlacedRestriction:
+        """Lift one restriction. Its memories stay hidden as far as another one covers them.
+
+        HTTP: `DELETE /api/restrictions/{id}`. Access: erase.
+        """
+        return self._invoke(
+            "end_restriction", mnemesh.types.PlacedRestriction, {"id": id}, is_read=False
+        )
+
+    @api_method
     def end_session(
         self,
         session: str,
@@ -2276,6 +2286,7 @@ class Operations:
         ],
         agent_id: str | None = None,
         project: str | None = None,
+        all_agents: bool | None = None,
         by: str | None = None,
         review_date: datetime | date | str | None = None,
         repeats: int | None = None,
@@ -2283,6 +2294,8 @@ class Operations:
         """Protect a user's present and future memories from deletion until the hold is released.
 
         The user whose memories are held, and why. `repeats` is as for `place_hold`.
+
+        A hold for `all_agents` also covers the agents and projects that come later.
 
         HTTP: `POST /api/users/hold`. Access: erase.
         """
@@ -2293,6 +2306,7 @@ class Operations:
                 "user_id": user_id,
                 "agent_id": agent_id,
                 "project": project,
+                "all_agents": all_agents,
                 "ground": ground,
                 "by": by,
                 "review_date": review_date,
@@ -2441,9 +2455,10 @@ class Operations:
         *,
         elsewhere: Sequence[types.MatchesAt] | None = None,
     ) -> types.Lifted:
-        """Let agents read restricted memories again.
+        """Lift the restriction of exactly these memories, or else take them out of each that has
+        them.
 
-        Up to 500 `memories` of this node, such as those about a person, and those `elsewhere`.
+        Up to 10,000 `memories` of this node, such as those about a person, and those `elsewhere`.
 
         HTTP: `POST /api/restrictions/lift`. Access: erase.
         """
@@ -2922,7 +2937,7 @@ class Operations:
         cursor: str | int | None = None,
         limit: int | None = None,
     ) -> types.HoldPage:
-        """Legal holds of this node, newest first.
+        """Legal holds of this node, newest first, with the releases that are still on their way.
 
         Defaults: `limit=50`.
         HTTP: `GET /api/holds`. Access: erase or audit.
@@ -3084,6 +3099,26 @@ class Operations:
             "list_restricted",
             mnemesh.types.RestrictionPage,
             {"cursor": cursor, "limit": limit, "node_id": node_id},
+            is_read=True,
+        )
+
+    @api_method
+    def list_restrictions(
+        self,
+        *,
+        released: bool | None = None,
+        cursor: str | int | None = None,
+        limit: int | None = None,
+    ) -> types.PlacedRestrictions:
+        """The restrictions in force here, newest first, with the lifts that are still on their way.
+
+        Defaults: `limit=50`.
+        HTTP: `GET /api/restrictions/placed`. Access: erase or audit.
+        """
+        return self._invoke(
+            "list_restrictions",
+            mnemesh.types.PlacedRestrictions,
+            {"released": released, "cursor": cursor, "limit": limit},
             is_read=True,
         )
 
@@ -3425,8 +3460,8 @@ class Operations:
 
         A hold on one agent or project (`scope`), or on `memories` and on those `elsewhere`.
 
-        `repeats` is the number of the same hold from an earlier call. It is then placed only on the
-        nodes that this call did not reach.
+        `repeats` is the number of the same hold from an earlier call; no second hold is then
+        placed.
 
         HTTP: `POST /api/holds`. Access: erase.
         """
@@ -4132,10 +4167,10 @@ class Operations:
     ) -> types.Restricted:
         """Hide memories from all agents and peers until the restriction is lifted.
 
-        Up to 500 `memories` of this node, such as those about a person, and those `elsewhere`.
+        Up to 10,000 `memories` of this node, such as those about a person, and those `elsewhere`.
 
         `subject_request` is the number of a request in the register. It then has as `missing_nodes`
-        those that were not reached, and those that were `not_searched`.
+        those that have yet to confirm, and those that were `not_searched`.
 
         HTTP: `POST /api/restrictions`. Access: erase.
         """
@@ -4167,7 +4202,7 @@ class Operations:
         A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
 
         `subject_request` is the number of a request in the register, which then has the nodes that
-        were not reached as `missing_nodes`.
+        have yet to confirm as `missing_nodes`.
 
         HTTP: `POST /api/users/restrict`. Access: erase.
         """
@@ -4682,7 +4717,7 @@ class Operations:
         project: str | None = None,
         all_agents: bool | None = None,
     ) -> types.UserRestriction:
-        """Lift the restriction of a user and of all their memories, on the same nodes.
+        """Lift the restrictions of a user for this scope.
 
         A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
 
@@ -4723,6 +4758,18 @@ class Operations:
             mnemesh.types.EmbeddingModelState,
             {"model": model, "query_prefix": query_prefix, "document_prefix": document_prefix},
             is_read=False,
+        )
+
+    @api_method
+    def user_orders(self, user_id: str) -> types.UserOrders:
+        """The holds and restrictions that name a user, for any agent or project.
+
+        A user of any agent.
+
+        HTTP: `POST /api/users/orders`. Access: erase or audit.
+        """
+        return self._invoke(
+            "user_orders", mnemesh.types.UserOrders, {"user_id": user_id}, is_read=False
         )
 
     @api_method

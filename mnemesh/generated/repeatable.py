@@ -16,6 +16,7 @@ READS: Final = {
     "recall": "/api/memory/recall",
     "report_user": "/api/users/report",
     "search_items": "/api/items/search",
+    "user_orders": "/api/users/orders",
 }
 """The paths of the operations that change nothing."""
 WRITES: Final = {

@@ -47,6 +47,7 @@ ROUTES: Final = {
     "docs_page": ("GET", "/docs"),
     "draw_graph": ("GET", "/api/knowledge/constellation"),
     "draw_network": ("GET", "/api/knowledge/network"),
+    "end_restriction": ("DELETE", "/api/restrictions/{id}"),
     "end_session": ("POST", "/api/sessions/end"),
     "entity_health": ("GET", "/api/knowledge/entities/health"),
     "erase": ("POST", "/api/erasures"),
@@ -128,6 +129,7 @@ ROUTES: Final = {
     "list_proposals": ("GET", "/api/ontology/proposals"),
     "list_requests": ("GET", "/api/requests"),
     "list_restricted": ("GET", "/api/restrictions"),
+    "list_restrictions": ("GET", "/api/restrictions/placed"),
     "list_sessions": ("GET", "/api/sessions"),
     "list_tickets": ("GET", "/api/tickets"),
     "list_tokens": ("GET", "/api/auth/tokens"),
@@ -197,6 +199,7 @@ ROUTES: Final = {
     "unrestrict_user": ("POST", "/api/users/unrestrict"),
     "usage": ("GET", "/api/telemetry/usage"),
     "use_model": ("POST", "/api/model/switch"),
+    "user_orders": ("POST", "/api/users/orders"),
     "watch": ("GET", "/api/memory/watch"),
     "whoami": ("GET", "/api/auth/whoami"),
 }

@@ -1492,18 +1492,21 @@ class HitInfo(Record, frozen=True, kw_only=True):
 
 
 class HoldInfo(Record, frozen=True, kw_only=True):
-    """A legal hold. It `covers` the agent or project `name`, or a number of `memories`."""
+    """A legal hold."""
 
     hold: int
+    ground: str
+    review_at: datetime | None
     covers: str
     name: str | None
     memories: int | None
-    ground: str
     placed_by: str
     placed_at: datetime
-    review_at: datetime | None
     released_at: datetime | None
-    nodes: list[NodeReached] | None = None
+    user_id: str | None
+    placed_on: str | None
+    complete: bool
+    nodes: list[NodeReached]
 
 
 class HoldPage(Record, frozen=True, kw_only=True):
@@ -1803,9 +1806,10 @@ class LeftoverInfo(Record, frozen=True, kw_only=True):
 
 
 class Lifted(Record, frozen=True, kw_only=True):
-    """The memories that agents can read again here, and the members that were asked."""
+    """The memories that agents can read again here, and the other nodes."""
 
     lifted: list[str]
+    complete: bool
     nodes: list[NodeReached] | None = None
 
 
@@ -2382,8 +2386,9 @@ class NodeKey(Record, frozen=True, kw_only=True):
 class NodeReached(Record, frozen=True, kw_only=True):
     """Whether another node has done its part, or else `why` not.
 
-    `changed` counts the memories that it has restricted or lifted, or its parts of a hold. A node
-    that was not reached has that count only if it has acted in the projects that both nodes share.
+    For a hold or a restriction, `state` is `confirmed`, `waiting` while the step is on its way,
+    `partial` if the node may have data that this one has no say over, or `not_allowed`. `changed`
+    counts the memories that the node has restricted or lifted, and is 1 if it has a part of a hold.
     """
 
     node_id: str
@@ -2391,6 +2396,7 @@ class NodeReached(Record, frozen=True, kw_only=True):
     reached: bool
     why: str | None = None
     changed: int | None = None
+    state: str | None = None
 
 
 class NodeRevoked(Record, frozen=True, kw_only=True):
@@ -2507,6 +2513,30 @@ class PipelineState(Record, frozen=True, kw_only=True):
     jobs: JobCounts
     dead: list[FailedJob]
     language_model: LanguageModelState | None
+
+
+class PlacedRestriction(Record, frozen=True, kw_only=True):
+    """A restriction of a user or of some memories."""
+
+    restriction: int
+    covers: str
+    name: str | None
+    memories: int | None
+    placed_by: str
+    placed_at: datetime
+    released_at: datetime | None
+    user_id: str | None
+    placed_on: str | None
+    complete: bool
+    nodes: list[NodeReached]
+
+
+class PlacedRestrictions(Record, frozen=True, kw_only=True):
+    """Restrictions, newest first."""
+
+    restrictions: list[PlacedRestriction]
+    limit: int | None = None
+    next_cursor: str | None = field(default=None, name="nextCursor")
 
 
 class ProblemInfo(Record, frozen=True, kw_only=True):
@@ -2889,13 +2919,15 @@ class RequestPage(Record, frozen=True, kw_only=True):
 
 
 class Restricted(Record, frozen=True, kw_only=True):
-    """The memories that are restricted here now, and the members that were asked for the rest.
+    """The number of the restriction, the memories that it has hidden here, and the other nodes.
 
-    `elsewhere` has, by memory id, the nodes that were not reached for copies that are here.
+    `elsewhere` has, by memory id, the nodes that have yet to confirm for copies that are here.
     """
 
     restricted: list[str]
     elsewhere: dict[str, str]
+    restriction: int
+    complete: bool
     nodes: list[NodeReached] | None = None
 
 
@@ -3537,6 +3569,13 @@ class UserInfo(Record, frozen=True, kw_only=True):
     active_at: datetime
 
 
+class UserOrders(Record, frozen=True, kw_only=True):
+    """The holds and restrictions of a user, with the ends of those that are still on their way."""
+
+    holds: list[HoldInfo]
+    restrictions: list[PlacedRestriction]
+
+
 class UserPage(Record, frozen=True, kw_only=True):
     """A page of users; `total` counts those of all pages."""
 
@@ -3598,6 +3637,8 @@ class UserRestriction(Record, frozen=True, kw_only=True):
     restricted: bool
     changed: int
     other_nodes: list[str]
+    complete: bool
+    restriction: int | None = None
     nodes: list[NodeReached] | None = None
 
 

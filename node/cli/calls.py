@@ -51,8 +51,23 @@ def calls_long(method: Method[P], /, *args: P.args, **fields: P.kwargs) -> _Deco
     return _command(Node.call_long, method, args, fields)
 
 
+def calls_for_step(method: Method[P], /, *args: P.args, **fields: P.kwargs) -> _Decorator:
+    """As `calls_long`, for a step that other nodes confirm; see `exit_unless_complete`."""
+    return _command(Node.call_long, method, args, fields, lambda x: exit_unless_complete([x]))
+
+
+def exit_unless_complete(answers: Sequence[Answer]) -> None:
+    """End the command with the status 2 if one of the answers is not `complete`."""
+    if not all(each["complete"] for each in answers):
+        click.get_current_context().exit(2)
+
+
 def _command(
-    call: Callable[..., Any], method: Method[...], args: Sequence[Any], fields: Mapping[str, Any]
+    call: Callable[..., Any],
+    method: Method[...],
+    args: Sequence[Any],
+    fields: Mapping[str, Any],
+    finish: Callable[[Answer], None] | None = None,
 ) -> _Decorator:
     placeholders = [each for each in (*args, *fields.values()) if isinstance(each, _Placeholder)]
 
@@ -70,6 +85,8 @@ def _command(
             sent = {name: filled(value) for name, value in fields.items()}
             answer = call(node, method, *map(filled, args), **sent)
             print_json(answer) if as_json else show(answer)
+            if finish is not None:
+                finish(answer)
 
         return command
 

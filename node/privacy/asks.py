@@ -10,7 +10,6 @@ The officers' node asks itself in the same way as a member, which gets each in a
 | `ExportMemories` | `Lines`        |
 | `ExportRecords`  | `Lines`        |
 | `ListRestricted` | `Restrictions` |
-| the others       | `Changed`      |
 """
 
 from __future__ import annotations
@@ -20,8 +19,7 @@ from typing import Annotated, Final, TypeAlias
 import msgspec
 
 from node.privacy.finder import SubjectHoldings
-from storage.rows.privacy.holds import HoldFacts
-from storage.rows.privacy.personal_texts import Entry, Id, Moment, Text, TextFilter
+from storage.rows.privacy.personal_texts import Entry, Id, Text, TextFilter
 from storage.rows.privacy.restrictions import RestrictedMemory
 
 MAX_IDS: Final = 2_000
@@ -60,46 +58,12 @@ class ExportRecords(_Tagged, frozen=True):
     start: Count
 
 
-class Restrict(_Tagged, frozen=True):
-    """Restrict a user or some memories, as a part of the restriction of the time `at`."""
-
-    whose: TextFilter
-    at: Moment
-
-
-class Lift(_Tagged, frozen=True):
-    whose: TextFilter
-
-
 class ListRestricted(_Tagged, frozen=True):
     after: bytes
     limit: Annotated[int, msgspec.Meta(ge=1, le=1_000)]
 
 
-class PlaceHold(_Tagged, frozen=True):
-    """Place a part of the hold of the time `at`."""
-
-    whose: TextFilter
-    facts: HoldFacts
-    at: Moment
-
-
-class ReleaseHold(_Tagged, frozen=True):
-    at: Moment
-
-
-Ask: TypeAlias = (
-    Describe
-    | ListTexts
-    | ReadTexts
-    | ExportMemories
-    | ExportRecords
-    | Restrict
-    | Lift
-    | ListRestricted
-    | PlaceHold
-    | ReleaseHold
-)
+Ask: TypeAlias = Describe | ListTexts | ReadTexts | ExportMemories | ExportRecords | ListRestricted
 
 
 class Answer(_Tagged, frozen=True):
@@ -141,13 +105,3 @@ class Lines(Answer, frozen=True):
 class Restrictions(Answer, frozen=True):
     memories: list[RestrictedMemory]
     agents: dict[Id, str]
-
-
-class Changed(Answer, frozen=True):
-    """The number of memories that were restricted or lifted, or of holds.
-
-    `is_partial` is as in a `Description`.
-    """
-
-    count: Count
-    is_partial: bool = False

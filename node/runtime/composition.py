@@ -63,6 +63,7 @@ from node.memory.superseding import marks
 from node.memory.writing.drafts import as_stored
 from node.monitoring.alert_series import create_alert_series
 from node.privacy.finder import SubjectFinder
+from node.privacy.orders import Orders
 from node.privacy.tiers import build_tiers, drop_scope
 from node.process.clock_reserve import ClockReserveKeeper
 from node.process.lifecycle import Lifecycle
@@ -188,6 +189,7 @@ def compose(
         spool=parts.spool,
         user_guard=parts.user_guard,
         embedders=(parts.embedder, parts.query_embedder),
+        orders=parts.orders,
         subjects=parts.subjects,
         store_waiting=parts.store_waiting,
         calibration=calibration,  # of the embedding model's cosine scale
@@ -369,6 +371,7 @@ class _Parts:
                 store_waiting=self.store_waiting,
                 answer_ticket=self._answer_ticket,
                 embed=self._embed,
+                take_order=lambda wire, peer: self.orders.take(wire, peer),
             ),
             model=self.model,
             dim=self.embedder.dimension,
@@ -481,6 +484,10 @@ class _Parts:
         )
 
     @cached_property
+    def orders(self) -> Orders:
+        return Orders(self.writing, self.mesh, self.store_waiting)
+
+    @cached_property
     def subjects(self) -> SubjectFinder:
         return SubjectFinder(
             self.search,
@@ -536,6 +543,7 @@ class _Parts:
 
     async def _agents_changed(self) -> None:
         """Callback: a local agent was created, changed or removed."""
+        await self.orders.reconcile()  # a user may be held or restricted at all agents
         await self.subscriptions.update()
         self.mesh.cards.announce()  # signed records of the agents' keys
         self.residency.corrections.review()  # they hold only for authors that can read them

@@ -26,7 +26,7 @@ from node.knowledge.derivations import GraphDerivations
 from node.memory.soft_delete import soft_delete_rows
 from node.runtime import late_replay
 from storage.errors import StartRefused
-from storage.identity import records
+from storage.identity import order_records, records
 from storage.identity.records import FenceBody, SelectionFence, UserFence
 from storage.local_node import LocalNode
 from storage.memory_changes import Cause
@@ -52,13 +52,13 @@ from storage.rows.memory import corrections, earlier_memories, memories, revisio
 from storage.rows.memory.revisions import Shared
 from storage.rows.mesh import registry, withdrawals
 from storage.rows.mesh.withdrawals import Withdrawal
-from storage.rows.privacy import holds, restrictions, subject_requests, suppressed_texts
+from storage.rows.privacy import holds, orders, restrictions, subject_requests, suppressed_texts
 from storage.rows.privacy.subject_requests import SubjectRequest
 from storage.user_scope import UserScope
 
 ACTOR: Final = late_replay.ACTOR
 PAGE: Final = 500
-SEALED: Final = ("document", "request")
+SEALED: Final = ("document", "request", "order")
 """Steps that are encrypted, since they may name an officer or a case."""
 
 
@@ -325,21 +325,25 @@ async def _hold(entry: Entry, value: Any) -> None:
         value, tuple[int, str, datetime, datetime | None, LoggedScope | None, list[MemoryId]]
     )
     number = await holds.number_for_repeat(tx, hold_id, placed_at)
-    if number is None:
-        return
     facts = holds.HoldFacts(ground=ground, placed_by=ACTOR, review_at=review_at)
     scope = logged.scope(node) if logged else None
     if scope is None:
-        _, placed = await holds.place_on_memories(tx, ids, facts, placed_at, number)
-        if not placed:  # other nodes may have parts of it, which are released from here
-            await holds.place_on_absent(tx, ids, facts, placed_at, number)
-    elif isinstance(scope, UserScope):
-        row = await users.lock(tx, node, scope)
-        await holds.place_on_scope(tx, row.scope_id, facts, placed_at, number)
-        await holds.extend_to_user(tx, number, scope)
-    else:
-        row = await node.scopes.lock(tx, scope)
-        await holds.place_on_scope(tx, row.scope_id, facts, placed_at, number)
+        await holds.place_on_memories(tx, number, ids, facts, placed_at)
+        return
+    if isinstance(scope, UserScope):
+        await users.lock(tx, node, scope)
+    row = await node.scopes.lock(tx, scope)
+    await holds.place_on_scope(tx, number, row.scope_id, scope, facts, placed_at)
+
+
+async def _order(entry: Entry, sealed: bytes) -> None:
+    """The node puts it into effect once it has loaded; other steps do what cannot wait."""
+    new = sealed_evidence.unseal(entry.node, sealed, orders.NewRecord)
+    header = order_records.parse(new.wire)[0].header
+    if header.kind == "hold" and new.number:
+        number = await holds.number_for_repeat(entry.tx, new.number, header.placed_at)
+        new = msgspec.structs.replace(new, number=number)
+    await orders.repeat(entry.tx, new)
 
 
 async def _released(entry: Entry, value: Any) -> None:
@@ -404,6 +408,7 @@ STEPS: Final[Mapping[str, Callable[[Entry, Any], Awaitable[object]]]] = {
     "graph_emptied": lambda entry, ids: graph_removals.empty_again(entry.tx, ids),
     "restricted": _restricted,
     "user_restricted": _user_restricted,
+    "order": _order,
     "hold": _hold,
     "released": _released,
     "issued": _issued,

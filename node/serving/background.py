@@ -90,6 +90,7 @@ def _jobs(services: Services) -> list[_Job]:
         _Job("clock reserve", 1.0, workers.clock_reserve.keep, idle_interval_s=seen_s),
         _Job("disk space", 1.0, check_space, idle_interval_s=RECHECK_S),
         _Job("forgets", UNPURGED_S, partial(finish_forgets, services)),
+        _Job("holds and restrictions", 1.0, services.orders.follow, idle_interval_s=RECHECK_S),
         _Job("default agent", 1.0, services.registry.keep_default),
         _Job("changed TTLs", 1.0, follow_ttls, first_after_s=0.0, idle_interval_s=RECHECK_S),
         _Job("upgrade", UPGRADE_RETRY_S, upgrade, first_after_s=0.0),

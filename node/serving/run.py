@@ -327,6 +327,7 @@ async def _resume(services: Services) -> int:
     if await notices.repeat_lost(services.erasure):
         await driver.resume(services.erasure)
     await late_replay.finish(services)
+    await services.orders.start()
     await background.finish_forgets(services)
     await restore.finish_replay(services)
     last_seen = services.workers.clock_reserve.last_seen_ms

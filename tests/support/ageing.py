@@ -145,6 +145,13 @@ class AgeingMesh:
             services.lifecycle.serve()
             await restore.await_memories(services)
 
+        async def follow_orders() -> None:
+            while True:
+                await services.orders.follow()
+                await trio.sleep(0.1)
+
+        await services.orders.start()
+        node.tasks.start_soon(follow_orders)
         await node.tasks.start(went_back.watch, services, print)
         await node.tasks.start(driver.run, services.erasure)
         node.tasks.start_soon(corrections.run, node.context)

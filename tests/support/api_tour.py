@@ -278,9 +278,11 @@ async def _privacy(ask: Tour) -> None:
     await ask("POST /api/subjects/copy", memories=ids, words=["Eve"])
     await ask("GET /api/agents/{name}/report", name="ann")
     await ask("DELETE /api/holds/{id}", id=hold["hold"])
-    await ask("POST /api/restrictions", memories=ids[:1])
+    placed = await ask("POST /api/restrictions", memories=ids[:1])
+    await ask("GET /api/restrictions/placed", limit=1)
     await ask("GET /api/restrictions", limit=1)
     await ask("POST /api/restrictions/lift", memories=ids[:1])
+    await ask("DELETE /api/restrictions/{id}", id=placed["restriction"])
     number = (await ask("POST /api/requests", reference="case 7", basis="gdpr-17-1-a"))["request"]
     await ask("POST /api/requests/{id}", id=number, identity_checked=True)
     begun = await ask("POST /api/erasures/selection", memories=ids, subject_request=number)
@@ -291,6 +293,7 @@ async def _privacy(ask: Tour) -> None:
     user = {"user_id": "u-1", "agent_id": "ann"}
     await ask("POST /api/memory/remember", content="I like plums", **user)
     hold = await ask("POST /api/users/hold", ground="law", **user)
+    await ask("POST /api/users/orders", user_id="u-1")
     await ask("DELETE /api/holds/{id}", id=hold["hold"])
     await ask("POST /api/memory/remember", content="I like pears", user_id="u-2", agent_id="ann")
     await ask("GET /api/users", agent_id="ann", limit=1)

@@ -1,4 +1,4 @@
-"""The one way in which an officers' node asks a member: to search, export, restrict, hold or erase.
+"""The one way in which an officers' node asks a member: to search, export or erase.
 
 A node answers only the nodes in `erasure.officer_nodes`. A request names a person, so it is sent
 only after the member has said in reply to an empty request that it allows this node. The answering

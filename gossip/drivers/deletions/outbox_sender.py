@@ -1,8 +1,8 @@
 """Sends the outbox, a durable message queue, until each peer has acknowledged its rows.
 
-Rows leave in the order fence, notice, tombstone, revision, erasure document, ledger tree head.
-Those other than tombstones and revisions are sent in chunks as documents. Tombstones and
-withdrawals are offered by id, since the peer may have them from a walk, repair or another holder.
+Rows leave in the order of `OutboxTopic`. Those other than tombstones and revisions are sent in
+chunks as documents. Tombstones and withdrawals are offered by id, since the peer may have them from
+a walk, repair or another holder.
 Only a few that this node has just signed are sent whole, which saves a round trip.
 """
 
@@ -180,6 +180,8 @@ class OutboxSender:
                 shared.refused[peer].add(message.subject, message.reason)
             return
         shared.refused[peer].settle(message.subject)
+        if message.topic is Topic.ORDER_LIST:  # no row of the outbox
+            return
         topic = OutboxTopic(message.topic.value)
         now = shared.node.wall()
         await shared.db.transact(outbox.mark_done, topic, peer, [message.subject], now)

@@ -160,13 +160,8 @@ class Deletions:
             self.digests.after_fence(self.replica, fence)
         return verdict
 
-    async def take_document(
-        self, channel: PeerChannel, incoming: PartialDocuments, message: Deliver
-    ) -> Delivered | None:
-        """Pass a whole document to the erasure layer and answer; None while it is incomplete."""
-        body = incoming.add(message)
-        if body is None:
-            return None
+    async def take_document(self, channel: PeerChannel, message: Deliver, body: bytes) -> Delivered:
+        """Pass a whole document to the erasure layer and answer."""
         verdict = await self._accept(channel.peer_id, message.topic, body)
         status, _, reason = verdict.partition(":")
         if message.topic is Topic.LEDGER_HEAD and status != "refused":
@@ -258,7 +253,7 @@ class Deletions:
                     return f"refused:{TWIN}"
                 case Topic.DOCUMENT:
                     return await receipts.record_document(replica.erasure, peer, body)
-                case Topic.LEDGER_HEAD:
+                case _:
                     return await tree_heads.record_head(replica.erasure, peer, body)
         except InvalidInput as error:
             replica.hooks.count("refused_total", error.code)

@@ -8,13 +8,23 @@ from typing import Any, Final, Literal
 import click
 
 from mnemesh.types import ScopeInput
-from node.cli.calls import CURSOR, Answer, argument, calls, calls_long, converted, flag, value_of
+from node.cli.calls import (
+    CURSOR,
+    Answer,
+    argument,
+    calls,
+    calls_for_step,
+    converted,
+    exit_unless_complete,
+    flag,
+    value_of,
+)
 from node.cli.command_group import EXISTING_FILE, CommandGroup, json_option
 from node.cli.node_api import Api, Node, with_node
-from node.cli.privacy.other_nodes import print_outcomes
+from node.cli.privacy.other_nodes import covered_by, print_outcomes, unconfirmed_by
 from node.cli.privacy.subject_list import memory_parts
 from node.cli.privacy.user_options import AGENT_OF_USER, PROJECT_OF_USER, USER_ID
-from node.cli.terminal import memory_count, next_page, print_json, print_pairs, table
+from node.cli.terminal import next_page, print_json, print_pairs, table
 from node.cli.times import day
 
 MAX_HELD: Final = 10_000
@@ -54,8 +64,8 @@ def hold() -> None:
     read them. The certificate lists them as retained. They are deleted within seconds of the
     release.
 
-    A hold and its release also reach every node whose `erasure.officer_nodes` includes this one.
-    The commands name the nodes that they did not reach.
+    A hold and its release reach every other node by themselves, also one that is down now. Until
+    all have confirmed, the commands name the nodes that are missing, and exit with 2.
 
     \b
     Example:
@@ -68,7 +78,7 @@ def _hold_command(kind: Literal["agent", "project"]) -> click.Command:
         return {"kind": kind, "id": name_or_id}
 
     @hold.command(kind)
-    @calls_long(
+    @calls_for_step(
         Api.place_hold,
         scope=converted(argument("scope", metavar="NAME_OR_ID"), scope_of),
         ground=GROUND,
@@ -91,11 +101,12 @@ _hold_command("project")
 
 
 @hold.command("user")
-@calls_long(
+@calls_for_step(
     Api.hold_user,
     user_id=USER_ID,
     agent_id=AGENT_OF_USER,
     project=PROJECT_OF_USER,
+    all_agents=flag("--all-agents", help="Every agent on all nodes, including later ones."),
     ground=GROUND,
     by=BY,
     review_date=REVIEW_DATE,
@@ -107,7 +118,7 @@ def hold_user(answer: Answer) -> None:
 
     \b
     Example:
-      mnemesh hold user ann@example.org --agent support --ground gdpr-17-3-e
+      mnemesh hold user ann@example.org --all-agents --ground gdpr-17-3-e
     """
     _print_hold(answer)
 
@@ -130,13 +141,15 @@ def hold_selection(node: Node, file: Path, as_json: bool, **given: Any) -> None:
       mnemesh hold selection kept.jsonl --ground gdpr-17-3-e --by "file 12/26"
     """
     parts, _ = memory_parts(node, file, MAX_HELD)
+    answers = []
     for part in parts:
-        answer = node.call_long(Api.place_hold, **part, **given)
-        print_json(answer) if as_json else _print_hold(answer)
+        answers.append(node.call_long(Api.place_hold, **part, **given))
+        print_json(answers[-1]) if as_json else _print_hold(answers[-1])
+    exit_unless_complete(answers)
 
 
 @hold.command("memory")
-@calls_long(
+@calls_for_step(
     Api.place_hold,
     memories=argument("ids", nargs=-1, required=True, metavar="ID..."),
     ground=GROUND,
@@ -156,21 +169,22 @@ def hold_memory(answer: Answer) -> None:
 @hold.command("list")
 @calls(Api.list_holds, released=flag("--released", help="Include released holds."), cursor=CURSOR)
 def hold_list(page: Answer) -> None:
-    """List this node's holds, newest first.
+    """List the holds on this node, newest first, and the nodes that have not confirmed them.
 
     \b
     Example:
       mnemesh hold list
     """
     table(
-        ("hold", "covers", "ground", "by", "placed", "review", "released"),
+        ("hold", "covers", "ground", "by", "placed", "review", "released", "unconfirmed"),
         [
             (
                 each["hold"],
-                _covered(each),
+                covered_by(each),
                 each["ground"],
                 each["placed_by"],
                 *((each[name] or "-")[:10] for name in ("placed_at", "review_at", "released_at")),
+                unconfirmed_by(each),
             )
             for each in page["holds"]
         ],
@@ -179,7 +193,7 @@ def hold_list(page: Answer) -> None:
 
 
 @hold.command("release")
-@calls_long(Api.release_hold, id=argument("number", type=click.IntRange(min=1), metavar="HOLD"))
+@calls_for_step(Api.release_hold, id=argument("number", type=click.IntRange(min=1), metavar="HOLD"))
 def hold_release(answer: Answer) -> None:
     """Release a hold, by its number in `mnemesh hold list`.
 
@@ -198,25 +212,14 @@ def _print_hold(answer: Answer) -> None:
     print_pairs(
         [
             ("hold", answer["hold"]),
-            ("covers", _covered(answer)),
+            ("covers", covered_by(answer)),
             ("ground", answer["ground"]),
             ("by", answer["placed_by"]),
             *((name.removesuffix("_at"), answer[name][:10]) for name in dates if answer[name]),
         ]
     )
-    nodes = answer.get("nodes", ())
-    if answer["released_at"]:
-        print_outcomes(nodes, "released its part", "If it has a part, repeat this command later.")
-    else:
-        print_outcomes(nodes, "placed its part", "Place the hold again later, or on that node.")
-
-
-def _covered(each: dict[str, Any]) -> str:
-    if each["covers"] == "user":  # A hold has only a hash of the user's id.
-        return "one user"
-    if each["memories"]:
-        return memory_count(each["memories"])
-    return f"{each['covers']} {each['name'] or 'erased'}"
+    done = "released its part" if answer["released_at"] else "placed its part"
+    print_outcomes(answer["nodes"], done)
 
 
 COMMANDS = (hold,)

@@ -23,7 +23,7 @@ request_option: Final = click.option(
 )
 
 
-def print_outcomes(nodes: Iterable[Mapping[str, Any]], done: str, remedy: str) -> None:
+def print_outcomes(nodes: Iterable[Mapping[str, Any]], done: str) -> None:
     """Say on standard error what each other node has `done`, such as "restricted {}".
 
     The braces stand for the memories that the node has changed.
@@ -32,13 +32,31 @@ def print_outcomes(nodes: Iterable[Mapping[str, Any]], done: str, remedy: str) -
     for each in nodes:
         node = f"The node {each['name']}"
         outcome = done.format(memory_count(each.get("changed", 0)))
-        if not each["reached"] and "changed" in each:
+        if each["state"] == "waiting":
+            lines.append(f"{node} has not confirmed this step yet. It gets it once it is reached.")
+        elif each["state"] == "partial":
             lines.append(f"{node} has {outcome}, but {each['why']}.")
         elif not each["reached"]:
-            lines.append(f"{node} has not confirmed this step, because {each['why']}. {remedy}")
+            lines.append(f"{node} has refused this step, because {each['why']}.")
         elif each["changed"]:
             lines.append(f"{node} has {outcome}.")
     print_lines(lines, err=True)
+
+
+def covered_by(order: Mapping[str, Any]) -> str:
+    """What a hold or a restriction covers."""
+    if order["covers"] == "user":
+        user = "a user" if order["user_id"] is None else f"user {order['user_id']}"
+        return f"{user} at {order['name'] or 'all agents'}"
+    if order["memories"]:
+        return memory_count(order["memories"])
+    return f"{order['covers']} {order['name'] or 'erased'}"
+
+
+def unconfirmed_by(order: Mapping[str, Any]) -> str:
+    """The nodes that have not confirmed a hold or a restriction, each with its state."""
+    nodes = (each for each in order["nodes"] if not each["reached"])
+    return ", ".join(f"{x['name']} ({x['state'].replace('_', ' ')})" for x in nodes) or "-"
 
 
 def save_copy(node: Node, method: Method[...], output: Path, *, force: bool, **fields: Any) -> None:

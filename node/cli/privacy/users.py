@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import click
 
-from node.cli.calls import AGENT, CURSOR, Answer, argument, calls, option
+from node.cli.calls import AGENT, CURSOR, Answer, argument, calls, exit_unless_complete, option
 from node.cli.command_group import CommandGroup, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import new_file
@@ -205,8 +205,8 @@ def _collect(
 def restrict(node: Node, all_agents: bool, lift: bool, as_json: bool, **request: Any) -> None:
     """Keep the memories of the user ID, but stop their use (GDPR article 18).
 
-    No agent can read or delete them, peers delete their copies, and new ones are refused. With
-    --project or --all-agents, every node that allows this one does the same.
+    No agent can read or delete them, peers delete their copies, and new ones are refused. The step
+    reaches the other nodes by itself. Until they have confirmed it, the command exits with 2.
 
     \b
     Examples:
@@ -223,10 +223,11 @@ def restrict(node: Node, all_agents: bool, lift: bool, as_json: bool, **request:
         done = node.call_long(Api.restrict_user, **request)
     if as_json:
         print_json(done)
-        return
-    verb = "restored" if lift else "restricted"
-    click.echo(f"{memory_count(done['changed'])} {verb}")
-    print_outcomes(done.get("nodes", ()), f"{verb} {{}}", "Repeat this command later.")
+    else:
+        verb = "restored" if lift else "restricted"
+        click.echo(f"{memory_count(done['changed'])} {verb}")
+        print_outcomes(done.get("nodes", ()), f"{verb} {{}}")
+    exit_unless_complete([done])
 
 
 COMMANDS = (user,)

@@ -1,23 +1,21 @@
-"""Takes an officer's step to the other nodes, and says which of them it has reached."""
+"""The other nodes that an officer's step concerns, and which of them it has reached."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-import trio
 from msgspec import UNSET, structs
 from pydantic import Field
 
 from erasure.requests import requester_of
-from gossip.drivers.deletions.officer_exchange import NotAnswered
 from node.access.refusals import AccessDenied
 from node.api.inputs import Id, Input, NodeName
 from node.api.operation import Call
 from node.api.results import Omittable, Result
 from node.privacy import asks
-from node.privacy.members import ASKED_AT_ONCE, Officer
+from node.privacy.members import Officer
 from node.privacy.operations.erasures import find_request
 from node.privacy.operations.names import node_names
 from storage.errors import Conflict, NotFound
@@ -42,8 +40,9 @@ class MatchesAt(Input):
 class NodeReached(Result):
     """Whether another node has done its part, or else `why` not.
 
-    `changed` counts the memories that it has restricted or lifted, or its parts of a hold. A node
-    that was not reached has that count only if it has acted in the projects that both nodes share.
+    For a hold or a restriction, `state` is `confirmed`, `waiting` while the step is on its way,
+    `partial` if the node may have data that this one has no say over, or `not_allowed`. `changed`
+    counts the memories that the node has restricted or lifted, and is 1 if it has a part of a hold.
     """
 
     node_id: str
@@ -51,6 +50,7 @@ class NodeReached(Result):
     reached: bool
     why: Omittable[str] = UNSET
     changed: Omittable[int] = UNSET
+    state: Omittable[str] = UNSET
 
 
 def officer_of(call: Call) -> Officer:
@@ -62,12 +62,7 @@ def officer_of(call: Call) -> Officer:
 
 def projects_of(call: Call, owner: Scope | None) -> set[ProjectId]:
     """The projects in which an agent or a project can have data; without an owner, all."""
-    access = call.services.access.current
-    if owner is None:
-        return {*access.project_ids}
-    if owner.project_id is not None:
-        return {owner.id} & access.project_ids
-    return {card.project_id for card in access.cards_of(owner.id)}
+    return call.services.orders.rights.projects_of(owner)
 
 
 def members_of(call: Call, owner: Scope | None) -> list[NodeId]:
@@ -109,31 +104,6 @@ def outcome(call: Call, node_id: NodeId, why_not: str | None = None) -> NodeReac
     return NodeReached(node_id.hex(), name, why_not is None, why)
 
 
-async def change_members(
-    call: Call, asked: Mapping[NodeId, Sequence[asks.Ask]]
-) -> list[NodeReached]:
-    """Have all these members make their changes at once; returns the outcomes by name."""
-    officer = officer_of(call)
-    room = trio.CapacityLimiter(ASKED_AT_ONCE)
-    outcomes = []
-
-    async def change(member: NodeId) -> None:
-        async with room:
-            try:
-                done = [await officer.request(member, ask, asks.Changed) for ask in asked[member]]
-            except NotAnswered as error:
-                outcomes.append(outcome(call, member, str(error)))
-            else:
-                changed = sum(each.count for each in done)
-                why_not = PARTLY_SEEN if any(each.is_partial for each in done) else None
-                outcomes.append(structs.replace(outcome(call, member, why_not), changed=changed))
-
-    async with trio.open_nursery() as nursery:
-        for member in asked:
-            nursery.start_soon(change, member)
-    return sorted(outcomes, key=lambda each: each.name)
-
-
 async def check_request(call: Call, number: int | None) -> None:
     """Raise unless a step may belong to this request of the register."""
     if number is None:
@@ -151,15 +121,20 @@ async def note_step(
     if number is None:
         return
     is_search = whose.user_id is None
-    person = "matches" if is_search else _short_hash(call, f"user {whose.user_id}")
-    owner = None if whose.owner is None else whose.owner.id.hex()[:8]
-    step = subject_requests.Step(kind, person, owner)
+    step = step_of(call, kind, whose)
     missed = {bytes.fromhex(each.node_id) for each in nodes if not each.reached}
     asked = members_of(call, None) if is_search else [bytes.fromhex(one.node_id) for one in nodes]
     reached = {*asked} - missed
     await call.services.db.transact(
         subject_requests.note_step, number, step, reached=reached, missed=missed
     )
+
+
+def step_of(call: Call, kind: str, whose: TextFilter) -> subject_requests.Step:
+    """How the register names a step for a user, or for the matches of a search."""
+    person = "matches" if whose.user_id is None else _short_hash(call, f"user {whose.user_id}")
+    owner = None if whose.owner is None else whose.owner.id.hex()[:8]
+    return subject_requests.Step(kind, person, owner)
 
 
 def _short_hash(call: Call, text: str) -> str:

@@ -2,31 +2,43 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Annotated, cast
+from typing import Annotated
 
-from msgspec import UNSET
+from msgspec import UNSET, structs
 
 from erasure import legal_holds, users
 from node.access.tokens import Permission
-from node.api.inputs import Day, SequenceNumber, described
+from node.api.inputs import Day, Input, SequenceNumber, UserName, described
 from node.api.operation import Call, operation
 from node.api.results import Omittable, Result
 from node.api.route import Route
-from node.privacy import asks
-from node.privacy.operations import reach
-from node.privacy.operations.desk import OfficersDesk
+from node.privacy.operations import order_results, reach
+from node.privacy.operations.erasures import READERS
 from node.privacy.operations.holds import (
-    RESTRICTION_STEP,
     HoldInfo,
     Label,
+    check_known,
     hold_everywhere,
-    hold_facts,
+    hold_info,
+    hold_terms,
+    repeat_hold,
 )
 from node.privacy.operations.reach import NodeReached
-from node.privacy.operations.users import ExportUserInput, UserInput, owner_of, user_of
+from node.privacy.operations.restrictions import (
+    PlacedRestriction,
+    restrict_everywhere,
+    restriction_info,
+)
+from node.privacy.operations.users import ExportUserInput, owner_of
+from node.privacy.orders import Done
+from storage.errors import Conflict
+from storage.model import Scope
+from storage.rows.privacy import holds, orders
+from storage.rows.privacy.orders import Order
 from storage.rows.privacy.personal_texts import TextFilter
-from storage.user_scope import UserScope
+from storage.user_scope import UserScope, user_digest
 
 
 @dataclass(slots=True, kw_only=True)
@@ -39,20 +51,30 @@ class RestrictUserInput(LiftUserInput):
     """A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
 
     `subject_request` is the number of a request in the register, which then has the nodes that
-    were not reached as `missing_nodes`.
+    have yet to confirm as `missing_nodes`.
     """
 
     subject_request: SequenceNumber = None
 
 
 @dataclass(slots=True, kw_only=True)
-class HoldUserInput(UserInput):
-    """The user whose memories are held, and why. `repeats` is as for `place_hold`."""
+class HoldUserInput(LiftUserInput):
+    """The user whose memories are held, and why. `repeats` is as for `place_hold`.
+
+    A hold for `all_agents` also covers the agents and projects that come later.
+    """
 
     ground: Annotated[str, described(enum=sorted(legal_holds.GROUNDS))]  # its legal basis
     by: Label | None = None
     review_date: Day = None
     repeats: SequenceNumber = None
+
+
+@dataclass(slots=True, kw_only=True)
+class UserOrdersInput(Input):
+    """A user of any agent."""
+
+    user_id: UserName
 
 
 class UserRestriction(Result):
@@ -61,37 +83,82 @@ class UserRestriction(Result):
     restricted: bool
     changed: int
     other_nodes: list[str]  # members that may have their own data for the user
-    nodes: Omittable[list[NodeReached]] = UNSET  # the members that were asked to do the same
+    complete: bool  # all of those have confirmed the step
+    restriction: Omittable[int] = UNSET  # the number of the one that the call has placed
+    nodes: Omittable[list[NodeReached]] = UNSET
+
+
+class UserOrders(Result):
+    """The holds and restrictions of a user, with the ends of those that are still on their way."""
+
+    holds: list[HoldInfo]
+    restrictions: list[PlacedRestriction]
+
+
+async def _restrictions_of(call: Call, user_id: str) -> list[Order]:
+    digest = user_digest(user_id)
+    return await call.services.db.read(orders.select, kind="restriction", user=digest)
 
 
 @operation(Permission.ERASE, Route("POST", "/api/users/restrict"), rate="admin")
 async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction:
     """Hide a user's memories from all agents and peers, and refuse new ones, until it is lifted.
 
-    Unless it is for one agent, every member that allows this node does the same; `nodes` names the
-    others.
+    The restriction reaches each member by itself; `nodes` says which have confirmed it so far.
     """
     whose = TextFilter(given.user_id, await owner_of(call, given))
-    await reach.check_request(call, given.subject_request)
-    done = await _change_everywhere(call, asks.Restrict(whose, call.services.local.wall()))
-    await reach.note_step(call, given.subject_request, RESTRICTION_STEP, whose, done.nodes or ())
-    return done
+    in_force = await call.services.db.read(orders.restricted_users, user_digest(given.user_id))
+    same = [
+        each
+        for each in await _restrictions_of(call, given.user_id)
+        if not each.is_ended and each.header.owner == whose.owner
+        if each.covered <= {user.owner.id for user in in_force}  # no erasure has ended a part
+    ]
+    done = await restrict_everywhere(call, whose, same, given.subject_request)
+    result = await _result(call, whose, [done], restricted=True)
+    return structs.replace(result, restriction=done.order.number)
 
 
 @operation(Permission.ERASE, Route("POST", "/api/users/unrestrict"), rate="admin")
 async def unrestrict_user(call: Call, given: LiftUserInput) -> UserRestriction:
-    """Lift the restriction of a user and of all their memories, on the same nodes."""
-    whose = TextFilter(given.user_id, await owner_of(call, given))
-    return await _change_everywhere(call, asks.Lift(whose))
+    """Lift the restrictions of a user for this scope.
+
+    A memory stays hidden while another restriction lists it.
+    """
+    await call.services.orders.adopt()
+    placed = await _restrictions_of(call, given.user_id)
+    names_scope = given.all_agents or given.agent_id is not None or given.project is not None
+    owners = {each.header.owner for each in placed}
+    owner = owners.pop() if len(owners) == 1 and not names_scope else await owner_of(call, given)
+    chosen = [each for each in placed if _includes(call, owner, each.header.owner)]
+    for wider in (each for each in placed if each not in chosen and not each.is_ended):
+        if _includes(call, wider.header.owner, owner) and order_results.is_shown(wider):
+            scope = "the agent's project" if wider.header.owner else "all agents"
+            raise Conflict(f"the user is restricted for {scope}; lift it there")
+    ended = await order_results.end_all(call, chosen)
+    return await _result(call, TextFilter(given.user_id, owner), ended, restricted=False)
 
 
-async def _change_everywhere(call: Call, ask: asks.Restrict | asks.Lift) -> UserRestriction:
-    services = call.services
-    here = cast("asks.Changed", await OfficersDesk(services).answer(ask, call.credential.actor))
-    homes = reach.homes_of(call, ask.whose.owner)
-    nodes = await reach.change_members(call, dict.fromkeys(homes, (ask,)))
-    others = await _other_nodes(call, ask.whose)
-    return UserRestriction(isinstance(ask, asks.Restrict), here.count, others, nodes or UNSET)
+def _includes(call: Call, wider: Scope | None, owner: Scope | None) -> bool:
+    """Whether one owner is the other, or its project. None stands for all agents."""
+    if wider is None or owner is None:
+        return wider is None
+    agent = call.services.agents.known(owner.id)
+    projects = reach.projects_of(call, owner) if agent is None else {agent.project_id}
+    return wider == owner or wider.id in projects
+
+
+async def _result(
+    call: Call, whose: TextFilter, steps: Sequence[Done], *, restricted: bool
+) -> UserRestriction:
+    nodes = await order_results.nodes_of(call, [each.order for each in steps])
+    return UserRestriction(
+        restricted=restricted,
+        changed=sum(len(each.memories) for each in steps),
+        other_nodes=await _other_nodes(call, whose),
+        complete=all(each.reached for each in nodes),
+        nodes=nodes or UNSET,
+    )
 
 
 async def _other_nodes(call: Call, whose: TextFilter) -> list[str]:
@@ -109,10 +176,30 @@ async def _other_nodes(call: Call, whose: TextFilter) -> list[str]:
 async def hold_user(call: Call, given: HoldUserInput) -> HoldInfo:
     """Protect a user's present and future memories from deletion until the hold is released.
 
-    Every member of the project that allows this node places the same hold.
+    The hold reaches each member by itself; `nodes` says which have confirmed it so far.
     """
-    facts = hold_facts(call, given.ground, given.by, given.review_date)
-    user = await user_of(call, given)
-    return await hold_everywhere(
-        call, user, TextFilter(given.user_id, user.owner), facts, given.repeats
-    )
+    terms = hold_terms(call, given.ground, given.by, given.review_date)
+    if given.repeats is not None:
+        return await repeat_hold(call, given.repeats)
+    owner = await owner_of(call, given)
+    if owner is not None:
+        await check_known(call, UserScope.of(owner, given.user_id), owner)
+    terms = structs.replace(terms, user=user_digest(given.user_id))
+    return await hold_everywhere(call, owner, terms, user_id=given.user_id)
+
+
+@operation(READERS, Route("POST", "/api/users/orders"), reads_only=True)
+async def user_orders(call: Call, given: UserOrdersInput) -> UserOrders:
+    """The holds and restrictions that name a user, for any agent or project."""
+    db = call.services.db
+    result = UserOrders([], [])
+    found = await db.read(orders.select, user=user_digest(given.user_id))
+    for order in filter(order_results.is_shown, found):
+        if order.header.kind == "restriction":
+            result.restrictions.append(await restriction_info(call, order))
+        else:
+            rows = await db.read(holds.page, hold_id=order.number)
+            result.holds += [await hold_info(call, each) for each in rows]
+    for each in (*result.holds, *result.restrictions):
+        each.user_id = given.user_id
+    return result

@@ -2077,6 +2077,42 @@ CREATE TABLE public.node_state (
     value bytea NOT NULL
 );
 
+CREATE TABLE public.order_answers (
+    order_id public.id16 NOT NULL,
+    node_id public.id16 NOT NULL,
+    verdict text NOT NULL,
+    changed integer NOT NULL,
+    CONSTRAINT order_answers_verdict_check CHECK ((verdict = ANY (ARRAY['confirmed'::text, 'partial'::text, 'not_allowed'::text])))
+);
+
+CREATE TABLE public.orders (
+    id public.id16 NOT NULL,
+    kind text NOT NULL,
+    number bigint NOT NULL,
+    header bytea NOT NULL,
+    wire bytea NOT NULL,
+    signer public.id16 NOT NULL,
+    is_authentic boolean NOT NULL,
+    granted bytea[] NOT NULL,
+    placed_by text NOT NULL,
+    ended_at timestamp with time zone,
+    user_digest public.id16,
+    sealed_user bytea,
+    listed bytea[],
+    size integer NOT NULL,
+    homes bytea[],
+    step bytea,
+    covered bytea[] DEFAULT '{}'::bytea[] NOT NULL,
+    hidden bytea[] DEFAULT '{}'::bytea[] NOT NULL,
+    verdict text,
+    changed integer DEFAULT 0 NOT NULL,
+    CONSTRAINT orders_kind_check CHECK ((kind = ANY (ARRAY['hold'::text, 'restriction'::text]))),
+    CONSTRAINT orders_verdict_check CHECK ((verdict = ANY (ARRAY['confirmed'::text, 'partial'::text, 'not_allowed'::text])))
+);
+ALTER TABLE ONLY public.orders ALTER COLUMN wire SET STATISTICS 0;
+ALTER TABLE ONLY public.orders ALTER COLUMN user_digest SET STATISTICS 0;
+ALTER TABLE ONLY public.orders ALTER COLUMN sealed_user SET STATISTICS 0;
+
 CREATE TABLE public.outbox (
     id bigint NOT NULL,
     topic text NOT NULL,
@@ -2091,7 +2127,7 @@ CREATE TABLE public.outbox (
     created_at timestamp with time zone NOT NULL,
     done_at timestamp with time zone,
     CONSTRAINT outbox_state_check CHECK ((state = ANY (ARRAY['ready'::text, 'sent'::text, 'done'::text, 'released'::text]))),
-    CONSTRAINT outbox_topic_check CHECK ((topic = ANY (ARRAY['gossip.fence'::text, 'erasure.notice'::text, 'gossip.tombstone'::text, 'gossip.revision'::text, 'erasure.document'::text, 'ledger.head'::text])))
+    CONSTRAINT outbox_topic_check CHECK ((topic = ANY (ARRAY['gossip.fence'::text, 'erasure.notice'::text, 'gossip.tombstone'::text, 'gossip.revision'::text, 'erasure.document'::text, 'ledger.head'::text, 'order.placed'::text, 'order.ended'::text])))
 );
 ALTER TABLE ONLY public.outbox ALTER COLUMN body SET STATISTICS 0;
 
@@ -2191,6 +2227,13 @@ CREATE TABLE public.removal_marks (
     expires_at timestamp with time zone NOT NULL,
     agent_mark bytea
 );
+
+CREATE SEQUENCE public.restriction_numbers
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1;
 
 CREATE VIEW public.retention_exemptions AS
  SELECT h.memory_id,
@@ -2580,6 +2623,12 @@ ALTER TABLE ONLY public.ontology_contradictions
 ALTER TABLE ONLY public.ontology_proposals
     ADD CONSTRAINT ontology_proposals_pkey PRIMARY KEY (id);
 
+ALTER TABLE ONLY public.order_answers
+    ADD CONSTRAINT order_answers_pkey PRIMARY KEY (order_id, node_id);
+
+ALTER TABLE ONLY public.orders
+    ADD CONSTRAINT orders_pkey PRIMARY KEY (id);
+
 ALTER TABLE ONLY public.outbox
     ADD CONSTRAINT outbox_pkey PRIMARY KEY (id);
 
@@ -2959,6 +3008,10 @@ ALTER INDEX public.ontology_proposals_results ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX ontology_proposals_state ON public.ontology_proposals USING btree (graph_id, status, updated_at DESC, id);
 
+CREATE INDEX orders_number ON public.orders USING btree (kind, number);
+
+CREATE INDEX orders_user ON public.orders USING btree (user_digest) WHERE (user_digest IS NOT NULL);
+
 CREATE INDEX outbox_ready ON public.outbox USING btree (priority, not_before) WHERE (state = ANY (ARRAY['ready'::text, 'sent'::text]));
 
 CREATE INDEX outbox_subject ON public.outbox USING btree (subject);
@@ -3259,6 +3312,9 @@ ALTER TABLE ONLY public.ontology_contradictions
 
 ALTER TABLE ONLY public.ontology_proposals
     ADD CONSTRAINT ontology_proposals_graph_id_fkey FOREIGN KEY (graph_id) REFERENCES public.graphs(graph_id) ON DELETE CASCADE;
+
+ALTER TABLE ONLY public.order_answers
+    ADD CONSTRAINT order_answers_order_id_fkey FOREIGN KEY (order_id) REFERENCES public.orders(id) ON DELETE CASCADE;
 
 ALTER TABLE ONLY public.session_contexts
     ADD CONSTRAINT session_contexts_session_id_fkey FOREIGN KEY (session_id) REFERENCES public.sessions(id) ON DELETE CASCADE;

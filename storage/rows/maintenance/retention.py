@@ -117,6 +117,7 @@ async def drop_leaves(tx: Tx, keyed: Sequence[str], before: datetime, limit: int
 async def drop_registers(tx: Tx, before: datetime, limit: int) -> int:
     """Delete old answered data subject requests and old released holds; returns their number."""
     requests = await tx.execute(SQL.delete_requests, before=before, limit=limit)
+    await tx.execute(SQL.delete_orders, before=before, limit=limit)
     return requests + await tx.execute(SQL.delete_holds, before=before, limit=limit)
 
 

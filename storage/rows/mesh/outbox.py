@@ -24,15 +24,18 @@ SQL = load("outbox")
 class OutboxTopic(StrEnum):
     """The kinds of frame, in order of priority."""
 
+    ORDER_PLACED = "order.placed"  # a hold or a restriction, which must precede any deletion
     FENCE = "gossip.fence"
     NOTICE = "erasure.notice"  # signed request that the peer erase its copies
     TOMBSTONE = "gossip.tombstone"
     REVISION = "gossip.revision"
     DOCUMENT = "erasure.document"  # any other signed document of an erasure, such as a receipt
     HEAD = "ledger.head"
+    ORDER_ENDED = "order.ended"  # it must not give back what an earlier erasure covers
 
 
-_PRIORITY = {topic: rank for rank, topic in enumerate(OutboxTopic)}
+_PRIORITY = {topic: rank for rank, topic in enumerate(OutboxTopic, -1)}
+"""The values are stored with the rows."""
 
 
 class Version(NamedTuple):

@@ -11,7 +11,7 @@ from datetime import datetime
 
 import msgspec
 
-from storage.model import MemoryId
+from storage.model import MemoryId, Scope
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.user_scope import UserScope
@@ -46,57 +46,33 @@ async def block_holds(tx: Tx) -> None:
     await tx.execute(SQL.block_holds)
 
 
+async def block_removal(tx: Tx) -> None:
+    """Wait for running deletions, and block new ones until commit; before placing a hold."""
+    await tx.execute(SQL.block_removal)
+
+
+async def next_number(tx: Tx) -> int:
+    return int(await tx.fetchval(SQL.next_number))
+
+
 async def place_on_scope(
-    tx: Tx, scope_id: int, facts: HoldFacts, now: datetime, number: int | None = None
-) -> int:
-    """Place a hold on an agent or project; returns its number, a new one unless it is given."""
-    hold_id = number or await _next(tx)
-    await tx.execute(
-        SQL.place_on_scope,
-        hold_id=hold_id,
-        scope_id=scope_id,
-        ground=facts.ground,
-        placed_by=facts.placed_by,
-        review_at=facts.review_at,
-        now=now,
-    )
-    return hold_id
+    tx: Tx, hold_id: int, scope_id: int, scope: Scope, facts: HoldFacts, now: datetime
+) -> None:
+    """Let a hold cover an agent, a project or a user, whose scope is locked. Idempotent."""
+    values = msgspec.structs.asdict(facts)
+    keys = {"hold_id": hold_id, "scope_id": scope_id}
+    is_new = await tx.execute(SQL.place_on_scope, now=now, **keys, **values)
+    if is_new and isinstance(scope, UserScope):
+        await tx.execute(SQL.extend_to_user, user=scope.digest, owner=scope.owner.id, **keys)
 
 
 async def place_on_memories(
-    tx: Tx, ids: Sequence[MemoryId], facts: HoldFacts, now: datetime, number: int | None = None
-) -> tuple[int, set[MemoryId]]:
-    """Place one hold on those of `ids` that exist; returns its number and their ids."""
-    hold_id = number or await _next(tx)
-    rows = await tx.fetch(
-        SQL.place_on_memories,
-        hold_id=hold_id,
-        ids=list(ids),
-        ground=facts.ground,
-        placed_by=facts.placed_by,
-        review_at=facts.review_at,
-        now=now,
-    )
-    return hold_id, {row["memory_id"] for row in rows}
-
-
-async def place_on_absent(
-    tx: Tx, ids: Sequence[MemoryId], facts: HoldFacts, now: datetime, hold_id: int
+    tx: Tx, hold_id: int, ids: Sequence[MemoryId], facts: HoldFacts, now: datetime
 ) -> None:
-    """Add memories that only other nodes have to a new hold."""
-    if ids:
-        values = msgspec.structs.asdict(facts)
-        await tx.execute(SQL.place_on_absent, hold_id=hold_id, ids=list(ids), now=now, **values)
-
-
-async def parts(tx: Tx, at: datetime) -> dict[int, set[MemoryId]]:
-    """The holds that were placed at a time, by number, each with the memories that it lists."""
-    return {row["hold_id"]: {*row["ids"]} for row in await tx.fetch(SQL.parts, at=at)}
-
-
-async def extend_to_user(tx: Tx, hold_id: int, user: UserScope) -> None:
-    """Add the user's memories to the new hold on their scope."""
-    await tx.execute(SQL.extend_to_user, hold_id=hold_id, user=user.digest, owner=user.owner.id)
+    """Let a hold cover some memories, including those that have yet to arrive. Idempotent."""
+    values = msgspec.structs.asdict(facts)
+    await tx.execute(SQL.lock_memories, ids=list(ids))
+    await tx.execute(SQL.place_on_memories, hold_id=hold_id, ids=list(ids), now=now, **values)
 
 
 async def release(tx: Tx, hold_id: int, now: datetime) -> bool:
@@ -110,15 +86,15 @@ async def placed_at(tx: Tx, at: datetime, hold_id: int) -> int | None:
     return found
 
 
-async def number_for_repeat(tx: Tx, hold_id: int, at: datetime) -> int | None:
-    """The number for a hold that the database may have lost; None if it has the hold.
+async def number_for_repeat(tx: Tx, hold_id: int, at: datetime) -> int:
+    """The number for a hold that the database may have lost.
 
     It keeps its number unless another hold has got that since.
     """
-    if await placed_at(tx, at, hold_id) == hold_id:
-        return None
     await tx.execute(SQL.skip_to, hold_id=hold_id)
-    return await _next(tx) if await page(tx, hold_id=hold_id) else hold_id
+    if not await page(tx, hold_id=hold_id):
+        return hold_id
+    return await placed_at(tx, at, hold_id) or await next_number(tx)
 
 
 async def count_open(tx: Tx) -> int:
@@ -137,14 +113,13 @@ async def page(
     *,
     hold_id: int | None = None,
     released: bool = True,
+    also: Sequence[int] = (),
     before: int | None = None,
     limit: int = 1,
 ) -> list[Hold]:
-    """Holds by descending number: the one with `hold_id`, or those below `before`."""
-    rows = await tx.fetch(SQL.page, hold_id=hold_id, released=released, before=before, limit=limit)
-    return [Hold(**dict(row)) for row in rows]
+    """Holds by descending number: the one with `hold_id`, or those below `before`.
 
-
-async def _next(tx: Tx) -> int:
-    await tx.execute(SQL.block_removal)  # waits for running deletions, blocks new ones until commit
-    return int(await tx.fetchval(SQL.next_number))
+    Those in `also` are listed even if they are released.
+    """
+    wanted = {"hold_id": hold_id, "released": released, "also": also, "before": before}
+    return [Hold(**dict(row)) for row in await tx.fetch(SQL.page, limit=limit, **wanted)]

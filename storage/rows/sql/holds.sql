@@ -14,34 +14,28 @@ SELECT pg_advisory_xact_lock_shared(776117);
 SELECT nextval('erasure_holds_hold_id_seq');
 
 -- name: place_on_scope
--- Place a hold on an agent or a project.
+-- Let a hold cover an agent, a project or a user, unless it does.
 INSERT INTO erasure_holds (hold_id, scope_id, ground, placed_by, placed_at, review_at)
-VALUES (:hold_id, :scope_id, :ground, :placed_by, :now, :review_at);
+SELECT :hold_id::bigint, :scope_id::bigint, :ground, :placed_by, :now, :review_at
+WHERE NOT EXISTS (SELECT FROM erasure_holds WHERE hold_id = :hold_id::bigint AND scope_id = :scope_id::bigint);
+
+-- name: lock_memories
+-- Wait for the deletions of these memories that are under way.
+SELECT FROM memories WHERE id = ANY (:ids::bytea[]) ORDER BY id FOR KEY SHARE;
 
 -- name: place_on_memories
--- Place a hold on those of the given memories that exist, and lock them.
+-- Let a hold cover those of the memories that it does not, whether or not they are stored here.
 INSERT INTO erasure_holds (hold_id, memory_id, ground, placed_by, placed_at, review_at)
-SELECT :hold_id, id, :ground, :placed_by, :now, :review_at FROM memories
-WHERE id = ANY (:ids::bytea[]) ORDER BY id FOR KEY SHARE
-RETURNING memory_id;
-
--- name: place_on_absent
--- Add memories that are not stored here to a hold.
-INSERT INTO erasure_holds (hold_id, memory_id, ground, placed_by, placed_at, review_at)
-SELECT :hold_id, id, :ground, :placed_by, :now, :review_at FROM unnest(:ids::bytea[]) AS absent (id);
-
--- name: parts
--- The holds that were placed at a time, with their memories.
-SELECT hold_id, array_remove(array_agg(memory_id::bytea), NULL) AS ids FROM erasure_holds
-WHERE placed_at = :at GROUP BY hold_id;
+SELECT :hold_id::bigint, id, :ground, :placed_by, :now, :review_at FROM (
+    SELECT unnest(:ids::bytea[]) EXCEPT SELECT memory_id::bytea FROM erasure_holds WHERE hold_id = :hold_id::bigint) new (id);
 
 -- name: extend_to_user
 -- Add a user's memories to the hold on their scope; a trigger adds those that are stored later.
 INSERT INTO erasure_holds (hold_id, scope_id, memory_id, ground, placed_by, placed_at, review_at)
 SELECT h.hold_id, h.scope_id, m.id, h.ground, h.placed_by, h.placed_at, h.review_at
 FROM erasure_holds h, memories m
-WHERE h.hold_id = :hold_id AND m.user_id IS NOT NULL AND user_digest(m.user_id) = :user
-  AND :owner IN (m.agent_id, m.project_id)
+WHERE h.hold_id = :hold_id AND h.scope_id = :scope_id AND h.memory_id IS NULL
+  AND m.user_id IS NOT NULL AND user_digest(m.user_id) = :user AND :owner IN (m.agent_id, m.project_id)
 ORDER BY m.id FOR KEY SHARE OF m;
 
 -- name: release
@@ -66,12 +60,13 @@ SELECT count(DISTINCT hold_id)::int AS holds, min(review_at) AS since FROM erasu
 WHERE released_at IS NULL AND review_at <= :now;
 
 -- name: page
--- Holds, newest first: the one with `hold_id`, or those below `before`; released ones only with
--- `released`.
-SELECT h.hold_id, coalesce(s.kind, 'memory') AS covers, s.ext_id, count(h.memory_id)::int AS memories,
-       h.ground, h.placed_by, h.placed_at, h.review_at, h.released_at
+-- Holds, newest first: the one with `hold_id`, or those below `before`. Released ones only with `released`, or if they
+-- are among `also`. A hold on a user can have several scopes.
+SELECT h.hold_id, coalesce(min(s.kind), 'memory') AS covers, (array_agg(s.ext_id))[1] AS ext_id,
+       count(DISTINCT h.memory_id)::int AS memories, h.ground, h.placed_by, h.placed_at, h.review_at, h.released_at
 FROM erasure_holds h LEFT JOIN scopes s ON s.scope_id = h.scope_id
-WHERE (:hold_id::bigint IS NULL OR h.hold_id = :hold_id) AND (:released OR h.released_at IS NULL)
+WHERE (:hold_id::bigint IS NULL OR h.hold_id = :hold_id)
+  AND (:released OR h.released_at IS NULL OR h.hold_id = ANY (:also::bigint[]))
   AND (:before::bigint IS NULL OR h.hold_id < :before)
-GROUP BY h.hold_id, s.kind, s.ext_id, h.ground, h.placed_by, h.placed_at, h.review_at, h.released_at
+GROUP BY h.hold_id, h.ground, h.placed_by, h.placed_at, h.review_at, h.released_at
 ORDER BY h.hold_id DESC LIMIT :limit;

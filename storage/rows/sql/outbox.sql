@@ -44,10 +44,10 @@ WHERE id = ANY (:ids::bigint[]) AND state IN ('ready', 'sent')
 
 -- name: mark_done
 -- Record the peer's acknowledgement. A ledger head or a document that was not sent yet stays: the
--- acknowledgement is for the one that it replaced. Notices and documents are large and stored
+-- acknowledgement is for the one that it replaced. Notices, documents and orders are stored
 -- elsewhere, so only their row stays, which keeps them from being sent again.
 UPDATE outbox SET state = 'done', done_at = :now,
-    body = CASE WHEN topic IN ('erasure.notice', 'erasure.document') THEN '' ELSE body END
+    body = CASE WHEN topic IN ('erasure.notice', 'erasure.document', 'order.placed') THEN '' ELSE body END
 WHERE topic = :topic AND peer = :peer AND subject = ANY (:subjects::bytea[]) AND state <> 'done'
   AND (topic NOT IN ('ledger.head', 'erasure.document') OR state = 'sent')
 RETURNING id;

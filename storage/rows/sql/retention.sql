@@ -119,6 +119,10 @@ DELETE FROM erasure_holds WHERE hold_id IN (
     SELECT DISTINCT hold_id FROM erasure_holds WHERE released_at < :before ORDER BY hold_id LIMIT :limit
 );
 
+-- name: delete_orders
+-- Delete the holds and restrictions that ended before a time.
+DELETE FROM orders WHERE id IN (SELECT id FROM orders WHERE ended_at < :before LIMIT :limit);
+
 -- name: delete_completed_jobs
 -- Delete old completed jobs.
 WITH due AS MATERIALIZED (
@@ -341,6 +345,8 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     SELECT 'registers', false FROM subject_requests WHERE decided_at < :registers
     UNION ALL
     SELECT 'registers', false FROM erasure_holds WHERE released_at < :registers
+    UNION ALL
+    SELECT 'registers', false FROM orders WHERE ended_at < :registers AND kind = 'restriction'
     UNION ALL
     SELECT 'diffs', EXISTS (SELECT FROM outbox o WHERE o.subject = d.memory_id AND o.topic = 'gossip.revision'
                             AND o.state IN ('ready', 'sent'))

@@ -216,6 +216,9 @@ change_request        yes   yes     403      403      403   403     403    401  
 restrict              yes   yes     403      403      403   403     403    401     401     401
 lift_restriction      yes   yes     403      403      403   403     403    401     401     401
 list_restricted       yes   yes     403      403      403   403     403    401     401     401
+end_restriction       yes   yes     403      403      403   403     403    401     401     401
+list_restrictions     yes   yes     403      403      403   403     403    401     401     401
+user_orders           yes   yes     403      403      403   403     403    401     401     401
 place_hold            yes   yes     403      403      403   403     403    401     401     401
 list_holds            yes   yes     403      403      403   403     403    401     401     401
 release_hold          yes   yes     403      403      403   403     403    401     401     401

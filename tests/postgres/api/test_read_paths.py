@@ -291,6 +291,7 @@ TELLING_NOTHING: Final = {
     "POST /api/users/forget-graph",
     "GET /api/users", "GET /api/totals", "POST /api/users/restrict", "POST /api/users/unrestrict",
     "POST /api/holds", "GET /api/holds", "DELETE /api/holds/{id}",
+    "GET /api/restrictions/placed", "DELETE /api/restrictions/{id}", "POST /api/users/orders",
     "POST /api/erasures", "GET /api/erasures", "GET /api/erasures/{id}",
     "GET /api/erasures/{id}/certificate", "GET /api/erasures/{id}/closure",
     "GET /api/erasures/{id}/proof", "GET /api/erasures/{id}/head", "GET /api/erasures/{id}/trust",

@@ -51,6 +51,7 @@ LOGGED = {
     "memories.user_id": "given",
     "memories.visibility": "visibility",
     "node_state": "ticket",
+    "orders": "order",
     "projects": "node_revoked",
     "removal_marks": "marks",
     "scopes.closed_epoch": "fence",
@@ -97,7 +98,7 @@ OTHER_TABLES = {
         erasure_leaves erasure_recipients erasure_requests erasures""",
     "has a copy in the workspace or in the process": "ledger ledger_head node_files",
     "comes from peers": """agent_cards gossip_floors holders horizons ledger_copies ledger_forks
-        members outbox peers profiles seen sync_marks witnessed_heads""",
+        members order_answers outbox peers profiles seen sync_marks witnessed_heads""",
 }
 
 BEFORE = " ".join(f"remember:{n}" for n in (*range(9), *range(9)))

@@ -1,4 +1,4 @@
-"""An export, a restriction or a hold reaches the members that allow it, and only their project."""
+"""What a node without the key reaches at members that allow it: only the projects they share."""
 
 from __future__ import annotations
 
@@ -11,11 +11,6 @@ from typing import Any
 import pytest
 
 from gossip.drivers.deletions.officer_exchange import NotAnswered
-from node.access.authority import TRUSTED_LOCAL
-from node.api.inputs import parse
-from node.api.operation import Call
-from node.api.results import encode
-from node.api.table import OPERATIONS
 from node.privacy import asks
 from node.privacy.members import Officer
 from node.privacy.operations import collection, desk
@@ -25,20 +20,11 @@ from storage.rows.privacy import data_subjects
 from storage.rows.privacy.personal_texts import TextFilter
 from storage.users import is_user_record
 from tests.support.mesh import MeshNode, Town, until
+from tests.support.operation_calls import call
 
 pytestmark = pytest.mark.slow
 
 SHIPS = "ships harbour crane"
-
-
-async def call(node: MeshNode, name: str, **fields: Any) -> Any:
-    """The JSON of an operation's result, or the bytes of its stream."""
-    operation = OPERATIONS[name]
-    made = Call(node.services, node.services.authority, TRUSTED_LOCAL, operation)
-    reply = await made.reply(parse(operation.input_type, fields))
-    if reply.stream is None:
-        return json.loads(encode(reply.body))
-    return b"".join([piece async for piece in reply.stream])
 
 
 async def note(node: MeshNode, agent: str, text: str, **fields: Any) -> str:
@@ -205,9 +191,9 @@ async def test_a_list_with_a_copy_can_be_restricted_again_and_held(town: Town) -
     async def is_gone() -> bool:
         return not await office.services.db.read(data_subjects.homes, [memory_id])
 
-    for changed in (1, 0):
+    for _ in range(2):
         done = await call(office, "restrict", memories=[shared])
-        assert [each["changed"] for each in done["nodes"]] == [changed]
+        assert (done["restriction"], [each["changed"] for each in done["nodes"]]) == (1, [1])
         await until(is_gone, "the deletion of the copy")
     await call(office, "place_hold", memories=[shared], ground="law")
     assert len((await call(port, "list_holds"))["holds"]) == 1
@@ -219,14 +205,14 @@ async def test_a_member_refuses_what_is_not_one_persons_or_not_shared(town: Town
     choir = Scope(ScopeKind.PROJECT, port.services.access.current.find("choir").project_id)
     officer = Officer(office.mesh, bytes(32), None)
     by_id = TextFilter(ids=[bytes.fromhex(secret.replace("-", ""))])
-    now = office.services.local.wall()
     assert (await officer.request(port.id, asks.ReadTexts(by_id), asks.Texts)).texts == []
-    assert (await officer.request(port.id, asks.Restrict(by_id, now), asks.Changed)).count == 0
     records = asks.ExportRecords(TextFilter("cara", choir), 0)
     assert (await officer.request(port.id, records, asks.Lines)).data == b""
-    for ask in (asks.ListTexts(TextFilter(), b""), asks.Restrict(TextFilter("cara", choir), now)):
-        with pytest.raises(NotAnswered):
-            await officer.request(port.id, ask, asks.Changed)
+    with pytest.raises(NotAnswered):
+        await officer.request(port.id, asks.ListTexts(TextFilter(), b""), asks.Entries)
+    elsewhere = [{"node_id": port.id.hex(), "memories": [secret]}]
+    done = await call(office, "restrict", elsewhere=elsewhere)
+    assert [(each["state"], each["changed"]) for each in done["nodes"]] == [("partial", 0)]
     assert (await call(port, "list_restricted"))["memories"] == []
 
 
@@ -240,19 +226,20 @@ async def test_a_hold_of_others_memories_is_repeated_and_released_from_here(town
     own = await call(port, "place_hold", memories=[claim], ground="other")
 
     async def holds() -> list[int]:
-        return [len((await call(node, "list_holds"))["holds"]) for node in nodes]
+        listed = [(await call(node, "list_holds"))["holds"] for node in nodes]
+        return [sum(each["ground"] == "law" for each in of_node) for of_node in listed]
 
     placed = await call(office, "place_hold", elsewhere=elsewhere, ground="law")
-    assert (missed(placed), await holds()) == ([ferry.id.hex()], [1, 2, 0])
+    assert (missed(placed), await holds()) == ([ferry.id.hex()], [1, 1, 0])
     allow(ferry, office)
     again = await call(
         office, "place_hold", elsewhere=elsewhere, ground="law", repeats=placed["hold"]
     )
-    assert (missed(again), await holds()) == ([], [1, 2, 1])
+    assert (missed(again), await holds()) == ([], [1, 1, 1])
     forgotten = await call(ferry, "forget", id=fee, agent_id="sailor", user_id="cara")
     assert forgotten["held"] == [fee]
     assert missed(await call(office, "release_hold", id=placed["hold"])) == []
-    assert await holds() == [0, 1, 0]
+    assert await holds() == [0, 0, 0]
     assert (await call(port, "list_holds"))["holds"][0]["hold"] == own["hold"]
 
 

@@ -1,0 +1,100 @@
+"""Where an order applies, who hears of it, and who may end it. No IO.
+
+A node that holds a project's key may erase in that project, so it may also hold and restrict there.
+A node in `erasure.officer_nodes` may do so in all shared projects, and outside of any project.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import NamedTuple
+
+from storage.identity.access_list import AccessList
+from storage.identity.order_records import Header
+from storage.model import NodeId, ProjectId, Scope
+from storage.rows.privacy.orders import Mandate, Order
+
+
+class Rights(NamedTuple):
+    """The rules as the node `own` applies them at one moment."""
+
+    own: NodeId
+    access: AccessList
+    officer_nodes: Collection[NodeId]
+
+    def is_own(self, mandate: Mandate) -> bool:
+        """Whether this node has signed a record."""
+        return mandate.is_authentic and mandate.signer == self.own
+
+    def within(self, mandate: Mandate) -> frozenset[ProjectId | None] | None:
+        """The projects in which a record counts, with None for no project; None for everywhere."""
+        if self.is_own(mandate):
+            return None
+        if self._is_of_officers(mandate):
+            return frozenset((*mandate.granted, *self._shared_with(mandate.signer), None))
+        return mandate.granted
+
+    def covers(self, mandate: Mandate, owner: Scope) -> bool:
+        """Whether a record counts for all that an agent or project has."""
+        within = self.within(mandate)
+        projects = self.projects_of(owner)
+        return within is None or bool(projects and projects <= within)
+
+    def projects_of(self, owner: Scope | None) -> set[ProjectId]:
+        """The projects in which an agent or a project can have data; without an owner, all."""
+        if owner is None:
+            return {*self.access.project_ids}
+        if owner.project_id is not None:
+            return {owner.id} & self.access.project_ids
+        return {card.project_id for card in self.access.cards_of(owner.id)}
+
+    def audience(self, order: Order) -> set[NodeId]:
+        """The other nodes that get an order.
+
+        An agent's memories are restricted only at its home, which withdraws their copies.
+        """
+        header = order.header
+        owner = header.owner
+        projects = self.projects_of(owner)
+        if header.origin != self.own:
+            projects &= order.mandate.granted | self._shared_with(header.origin)
+        members = {one for each in projects for one in self.access.projects[each].nodes}
+        if header.kind == "restriction" and owner is not None and owner.agent_id is not None:
+            members &= {header.origin, order.mandate.signer, *self._homes(owner)}
+        return members - {self.own}
+
+    def needed(self, order: Order) -> set[NodeId]:
+        """Those of its audience that can have more of its data than copies."""
+        owner = order.header.owner
+        audience = self.audience(order)
+        if order.homes is not None:
+            return audience.intersection(order.homes)
+        if owner is not None and owner.agent_id is not None:
+            return audience & self._homes(owner)
+        return audience
+
+    def may_end(self, header: Header, mandate: Mandate) -> bool:
+        """Whether a record with this mandate ends an order.
+
+        Only its origin knows what a list or all agents are for, so that node must end such an
+        order while it is a member. An adopted one may be a part of what another node has placed.
+        """
+        is_origin_gone = header.origin != self.own and header.origin not in self.access.nodes()
+        if mandate.is_authentic and mandate.signer == header.origin:
+            return True
+        if header.is_adopted and (self.is_own(mandate) or self._is_of_officers(mandate)):
+            return True
+        if header.owner is None:
+            return is_origin_gone and (self.is_own(mandate) or bool(mandate.granted))
+        projects = self.projects_of(header.owner)
+        has_keys = bool(projects) and projects <= mandate.granted
+        return has_keys or (is_origin_gone and self.is_own(mandate))
+
+    def _is_of_officers(self, mandate: Mandate) -> bool:
+        return mandate.is_authentic and mandate.signer in self.officer_nodes
+
+    def _shared_with(self, node_id: NodeId) -> set[ProjectId]:
+        return {each.project_id for each in self.access.shared_with(node_id)}
+
+    def _homes(self, agent: Scope) -> set[NodeId]:
+        return {card.home_node for card in self.access.cards_of(agent.id)}

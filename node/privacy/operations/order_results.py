@@ -1,0 +1,123 @@
+"""What the operations on holds and on restrictions share: ending one, and describing its state."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import UNSET, field, structs
+
+from erasure import order_progress
+from node.api.operation import Call, project_label
+from node.api.results import Result, Time
+from node.privacy.operations import reach
+from node.privacy.operations.reach import NodeReached
+from node.privacy.orders import Done
+from storage.identity.order_records import Verdict
+from storage.model import NodeId, Scope
+from storage.rows.privacy import orders
+from storage.rows.privacy.orders import Answer, Order
+
+WAITING: Final = "waiting"
+WHY: Final = {
+    WAITING: "it has not been reached yet",
+    Verdict.PARTIAL: "it also has users at agents outside the projects whose key the officers' "
+    "node holds; see erasure.officer_nodes",
+    Verdict.NOT_ALLOWED: "the officers' node neither holds the project's key nor is in its "
+    "erasure.officer_nodes",
+}
+
+
+class OrderInfo(Result, kw_only=True):
+    """It `covers` a user, the agent or project `name`, or a number of `memories`.
+
+    For a user, `name` is null if it covers all agents. `user_id` is null if this node cannot know
+    it. Only the node that has placed or ended it lists the other `nodes`; on any other,
+    `placed_on` names its origin. It is `complete` when all in that list have confirmed it.
+    """
+
+    covers: str
+    name: str | None
+    memories: int | None
+    placed_by: str
+    placed_at: Time
+    released_at: Time | None
+    user_id: str | None = None
+    placed_on: str | None = None
+    complete: bool = True
+    nodes: list[NodeReached] = field(default_factory=list)
+
+
+def is_shown(order: Order) -> bool:
+    """Whether an order has had an effect here, or this node is ending it."""
+    has_effect = bool(order.covered) or order.verdict is not Verdict.NOT_ALLOWED
+    return order.number > 0 and has_effect
+
+
+def owner_name(call: Call, owner: Scope | None) -> str | None:
+    if owner is None:
+        return None
+    if owner.project_id is not None:
+        return project_label(call.services, owner.id)
+    return call.services.agents.display_name(owner.id) or call.services.agents.label(owner.id)
+
+
+async def with_progress(call: Call, order: Order, info: OrderInfo) -> OrderInfo:
+    """Add what only the order knows."""
+    placing = call.services.orders
+    origin = order.header.origin
+    nodes = await nodes_of(call, [order])
+    return structs.replace(
+        info,
+        name=info.name if info.covers != "user" else owner_name(call, order.header.owner),
+        user_id=await placing.user_of(order),
+        placed_on=None if origin == placing.rights.own else placing.name_of(origin),
+        complete=all(each.reached for each in nodes),
+        nodes=nodes,
+    )
+
+
+async def nodes_of(call: Call, steps: Sequence[Order]) -> list[NodeReached]:
+    """By name, each node's state: the worst of its answers to these orders."""
+    rights = call.services.orders.rights
+    answers: dict[NodeId, list[Answer | None]] = {}
+    for order in steps:
+        found = await call.services.db.read(order_progress.answers_to, rights, order)
+        if order.verdict not in (None, Verdict.CONFIRMED):
+            found[rights.own] = Answer(Verdict(order.verdict), order.changed)
+        for node_id, answer in found.items():
+            answers.setdefault(node_id, []).append(answer)
+    nodes = [_node(call, node_id, given) for node_id, given in answers.items()]
+    return sorted(nodes, key=lambda each: each.name)
+
+
+def _node(call: Call, node_id: NodeId, answers: Sequence[Answer | None]) -> NodeReached:
+    states = [WAITING if each is None else each.verdict.value for each in answers]
+    state = next((each for each in states if each in WHY), Verdict.CONFIRMED.value)
+    has_acted = state in (Verdict.CONFIRMED, Verdict.PARTIAL)
+    changed = sum(each.changed for each in answers if each) if has_acted else UNSET
+    outcome = reach.outcome(call, node_id, WHY.get(state))
+    return structs.replace(outcome, changed=changed, state=state)
+
+
+async def end_all(call: Call, chosen: Sequence[Order]) -> list[Done]:
+    """End orders, and wait for the members within reach. Raises Conflict, with none ended.
+
+    Each node has adopted its own part of an earlier hold or list. Those parts have the same time.
+    """
+    placing = call.services.orders
+    ending = {each.id: each for each in chosen}
+    if any(each.header.is_adopted for each in chosen):
+        times = {(x.header.kind, x.header.placed_at) for x in chosen if x.header.is_adopted}
+        origins = {each.header.origin for each in chosen}
+        for order in await call.services.db.read(orders.select, only_live=True):
+            header = order.header
+            is_part = header.is_adopted and (header.kind, header.placed_at) in times
+            if is_part and header.origin not in origins:
+                ending.setdefault(order.id, order)
+    for order in ending.values():
+        if not order.is_ended:
+            await placing.check_may_end(order)
+    ended = [await placing.end(order_id, call.credential.actor) for order_id in ending]
+    await placing.await_answers([each.order for each in ended])
+    return ended

@@ -1,0 +1,254 @@
+"""Holds and restrictions reach every member by themselves, under default settings."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from erasure import legal_holds
+from node.privacy import restriction
+from storage.errors import Conflict, MnemeshError
+from storage.identity import order_records
+from storage.model import Scope, ScopeKind, parse_id
+from storage.rows.privacy import orders
+from storage.rows.privacy.holds import HoldFacts
+from storage.user_scope import UserScope
+from tests.support.ageing import AgeingMesh, Member
+from tests.support.mesh import until
+from tests.support.operation_calls import call
+
+pytestmark = pytest.mark.slow
+
+CARA = {"user_id": "cara"}
+EVERYWHERE = {**CARA, "all_agents": True}
+
+
+async def note(member: Member, text: str, agent: str | None = None, **fields) -> str:
+    fields = CARA | {"agent_id": agent or member.agent.name} | fields
+    return (await call(member.node, "remember", content=text, **fields))["id"]
+
+
+async def readable(member: Member, user_id: str = "cara") -> set[str]:
+    found = await call(member.node, "list", agent_id=member.agent.name, user_id=user_id)
+    return {each["content"] for each in found["memories"]}
+
+
+async def is_held(member: Member, memory_id: str, agent: str | None = None) -> bool:
+    owner = CARA | {"agent_id": agent or member.agent.name}
+    return (await call(member.node, "forget", id=memory_id, **owner)).get("held") == [memory_id]
+
+
+async def orders_of(member: Member, user_id: str = "cara") -> list[dict]:
+    found = await call(member.node, "user_orders", user_id=user_id)
+    return found["holds"] + found["restrictions"]
+
+
+async def confirmed(member: Member, count: int, user_id: str = "cara") -> None:
+    async def are_complete() -> bool:
+        found = await orders_of(member, user_id)
+        return len(found) == count and all(x["complete"] and not x["released_at"] for x in found)
+
+    await until(are_complete, f"{count} confirmed orders at {member}", 30)
+
+
+def states(answer: dict) -> list[str]:
+    return [each["state"] for each in answer["nodes"]]
+
+
+async def two(aged: AgeingMesh) -> tuple[Member, Member]:
+    first, second = await aged.join("first"), await aged.join("second")
+    await first.node.linked(second.node)
+    return first, second
+
+
+async def test_steps_reach_a_node_that_was_down(aged):
+    first, second = await two(aged)
+    held = await note(second, "of Cara")
+    await note(second, "of Dan", user_id="dan")
+    freed = await call(first.node, "hold_user", user_id="eve", project="team", ground="law")
+    assert (freed["complete"], freed["user_id"], freed["name"]) == (True, "eve", "team")
+    await aged.stop(second)
+
+    answers = [
+        await call(first.node, "hold_user", **EVERYWHERE, ground="law"),
+        await call(first.node, "restrict_user", user_id="dan", project="team"),
+        await call(first.node, "release_hold", id=freed["hold"]),
+    ]
+    assert [(each["complete"], states(each)) for each in answers] == [(False, ["waiting"])] * 3
+    listed = (await call(first.node, "list_holds"))["holds"]
+    assert [(x["user_id"], x["complete"]) for x in listed] == [("cara", False), ("eve", False)]
+    await first.reports("order_unconfirmed")
+
+    await aged.start(second)
+    for user_id, count in (("cara", 1), ("dan", 1), ("eve", 0)):
+        await confirmed(first, count, user_id)
+    assert await is_held(second, held)
+    assert await readable(second, "dan") == set()
+    (hold,) = (await call(second.node, "list_holds"))["holds"]
+    assert (hold["user_id"], hold["placed_on"] is None) == ("cara", False)
+    assert "order_unconfirmed" not in await first.problems()
+    assert await first.node.value("SELECT count(user_digest) FROM orders") == 2
+
+
+async def test_a_hold_for_all_agents_covers_later_agents_and_members(aged):
+    first = await aged.join("first")
+    await call(first.node, "hold_user", **EVERYWHERE, ground="law")
+    await first.node.agent("loner", "tea", None)
+    assert await is_held(first, await note(first, "alone", "loner"), "loner")
+    second = await aged.join("second")
+    await until(lambda: orders_of(second), "the hold at the new member", 30)
+    assert await is_held(second, await note(second, "later"))
+
+
+async def test_what_a_key_holder_cannot_cover_is_named(aged):
+    first, second = await two(aged)
+    await second.node.agent("loner", "tea", None)
+    alone = await note(second, "alone", "loner")
+    hold = await call(first.node, "hold_user", **EVERYWHERE, ground="law")
+    assert (hold["complete"], states(hold)) == (False, ["partial"])
+    assert await is_held(second, await note(second, "in the team"))
+    assert not await is_held(second, alone, "loner")
+
+
+async def test_a_member_without_the_key_neither_places_nor_ends_one_elsewhere(aged):
+    first, second = await two(aged)
+    await note(first, "of Cara")
+    refused = await call(second.node, "restrict_user", **CARA, project="team")
+    assert (refused["complete"], states(refused)) == (False, ["not_allowed"])
+    assert (await readable(first), await orders_of(first)) == ({"of Cara"}, [])
+
+    await call(first.node, "hold_user", **CARA, project="team", ground="law")
+    (hold,) = (await call(second.node, "list_holds"))["holds"]
+    with pytest.raises(Conflict, match="end it there"):
+        await call(second.node, "release_hold", id=hold["hold"])
+    (order,) = await second.node.services.db.read(orders.select, kind="hold")
+    end = order_records.OrderRecord(
+        header=order.header,
+        signer=second.node.id,
+        hlc=order.header.hlc,
+        ended_at=order.header.placed_at,
+    )
+    wire = order_records.sign(end, second.node.local.identity.private_key, {})
+    assert (await first.node.services.orders.take(wire, second.node.id)).verdict == "not_allowed"
+    await confirmed(first, 1)
+
+
+async def test_a_memory_is_hidden_while_any_restriction_covers_it(aged):
+    first, second = await two(aged)
+    a, b, c = [await note(second, text) for text in "abc"]
+
+    def listing(*ids: str) -> dict:
+        return {"elsewhere": [{"node_id": second.node.id.hex(), "memories": [*ids]}]}
+
+    one = await call(first.node, "restrict", **listing(a, b))
+    assert (await call(first.node, "restrict", **listing(b, a)))["restriction"] == 1
+    await call(first.node, "restrict", **listing(b))
+    await call(first.node, "restrict_user", **CARA, project="team")
+    assert await readable(second) == set()
+    await call(first.node, "unrestrict_user", **CARA, project="team")
+    assert await readable(second) == {"c"}
+    await call(first.node, "end_restriction", id=one["restriction"])
+    assert await readable(second) == {"a", "c"}
+
+    await call(first.node, "restrict", **listing(a, b, c))
+    await call(first.node, "lift_restriction", **listing(b))
+    assert await readable(second) == set()
+    await call(first.node, "lift_restriction", **listing(a, b))
+    assert await readable(second) == {"a", "b"}
+
+
+async def test_a_request_learns_of_a_late_confirmation(aged):
+    first, second = await two(aged)
+    made = await call(first.node, "add_request", reference="7", basis="gdpr-18")
+    await aged.stop(second)
+    await call(first.node, "restrict_user", **EVERYWHERE, subject_request=made["request"])
+    assert len((await call(first.node, "get_request", id=made["request"]))["missing_nodes"]) == 1
+    await aged.start(second)
+    await confirmed(first, 1)
+    assert not (await call(first.node, "get_request", id=made["request"])).get("missing_nodes")
+
+
+@pytest.mark.parametrize("restored", [0, 1])
+async def test_a_restored_node_has_the_later_orders_before_it_deletes_or_serves(aged, restored):
+    first, second = both = await two(aged)
+    member = both[restored]
+    general = {"agent_id": "second", "general": True}
+    shared = (await call(second.node, "remember", content="roses", **general))["id"]
+    await until(lambda: first.node.has(parse_id(shared, "id")), "the copy")
+    await note(member, "of Dan", user_id="dan")
+    earlier = await call(first.node, "restrict_user", user_id="eve", project="team")
+    image = await aged.image(member)
+    await aged.start(member)
+    await first.node.linked(second.node)
+    await call(first.node, "place_hold", memories=[shared], ground="law")
+    await call(first.node, "restrict_user", user_id="dan", project="team")
+    await call(first.node, "end_restriction", id=earlier["restriction"])
+    for user_id, count in (("dan", 1), ("eve", 0)):
+        await confirmed(first, count, user_id)
+    assert (await call(second.node, "forget", id=shared, agent_id="second"))["held"] == [shared]
+    await until(lambda: first.node.tombstoned(parse_id(shared, "id")), "the tombstone")
+
+    await aged.roll_back(member, image)
+    await aged.finish_restore(member)
+    await aged.start(member)
+
+    async def serves() -> bool:
+        return member.node.services.lifecycle.not_ready is None and await member.node.tombstoned(
+            parse_id(shared, "id")
+        )
+
+    await until(serves, "the end of the restore", 30)
+    assert await readable(member, "dan") == set()
+    assert await member.node.has(parse_id(shared, "id"))
+    await note(member, "of Eve", user_id="eve")
+
+
+async def test_an_erasure_ends_a_restriction_on_all_nodes(aged):
+    first, second = await two(aged)
+    await note(second, "of Cara")
+    await call(first.node, "restrict_user", **CARA, project="team")
+    await call(first.node, "erase_user", **CARA, project="team")
+    for member in (first, second):
+        await confirmed(member, 0)
+        assert await member.node.value("SELECT count(user_digest) FROM orders") == 0
+    await note(second, "She is back")
+    assert await readable(second) == {"She is back"}
+
+
+async def test_what_was_in_force_without_an_order_stays_and_ends_everywhere(aged):
+    first, second = await two(aged)
+    team = Scope(ScopeKind.PROJECT, aged.project)
+    at = first.node.wall() - timedelta(days=9)
+    facts = HoldFacts(ground="law", placed_by="case 7", review_at=None)
+    listed = []
+    for member in (first, second):
+        node = member.node
+        await note(member, "of Dan", user_id="dan")
+        listed.append(await note(member, "listed", user_id="eve"))
+        await legal_holds.place(node.services.erasure, UserScope.of(team, "cara"), facts, at=at)
+        dan = UserScope.of(team, "dan")
+        await restriction.restrict_user(node.context, dan, actor="a", at=at + timedelta(days=1))
+        await restriction.restrict(node.context, [parse_id(listed[-1], "id")], actor="a", at=at)
+    await aged.stop(first, second)
+    await aged.start(first, second)
+    erasure = second.node.services.erasure  # only so did a part get there without an order
+    erasure.settings = replace(erasure.settings, officer_nodes=frozenset([first.node.id]))
+
+    async def has_all() -> bool:
+        return await first.node.value("SELECT count(*) FROM orders") == 6
+
+    await until(has_all, "the orders of both nodes", 30)
+    assert await is_held(second, await note(second, "of Cara"))
+    with pytest.raises(MnemeshError, match="restricted"):
+        await note(second, "more", user_id="dan")
+
+    assert (await call(first.node, "release_hold", id=1))["placed_by"] == "case 7"
+    await call(first.node, "unrestrict_user", user_id="dan", project="team")
+    elsewhere = [{"node_id": second.node.id.hex(), "memories": listed[1:]}]
+    await call(first.node, "lift_restriction", memories=listed[:1], elsewhere=elsewhere)
+    for member in (first, second):
+        assert (await call(member.node, "list_holds"))["holds"] == []
+        assert await readable(member, "dan") == {"of Dan"}
+        assert await readable(member, "eve") == {"listed"}

@@ -267,7 +267,8 @@ class ErasureSection(Section):
     content_suppression: Hot[Duration] = 0
     # The node keeps the keyed hashes of erased ids, and their key, for this long (1y to 100y).
     audit_until: Hot[Duration] = 6 * YEAR_MS
-    # Officers on the nodes with these ids may search, export, restrict, hold and erase here.
+    # Officers on the nodes with these ids may search, export and erase here, and may hold and
+    # restrict without the key of a project.
     officer_nodes: Hot[Annotated[tuple[NodeIdText, ...], BeforeValidator(as_tuple)]] = ()
     # If true, a second credential must approve the erasure of a project.
     two_keys: bool = False

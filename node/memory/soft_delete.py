@@ -76,6 +76,13 @@ async def hide_rows(
     return deleted
 
 
+async def hide_copies(
+    tx: Tx, node: LocalNode, rows: Sequence[Memory], cause: Cause, *, actor: str, reason: str
+) -> None:
+    """Soft-delete locked copies of other nodes' memories, here only and without a new version."""
+    await _soft_delete(tx, node, rows, cause, actor, reason)
+
+
 async def expire_rows(
     tx: Tx, node: LocalNode, derivations: Derivations, rows: Sequence[Memory], *, actor: str
 ) -> list[MemoryId]:

@@ -12,6 +12,7 @@ from storage.model import Memory
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.memory import history, memories
+from storage.rows.mesh import withdrawals
 from storage.rows.privacy import restrictions
 
 SOURCE_RECOVERED: Final = "Its source was recovered"
@@ -37,6 +38,21 @@ async def undelete_row(
     await context.derivations.recovered(tx, [row])
     await revise(tx, context, row, replace(row, deleted_at=None, updated_by=actor), vector)
     return True
+
+
+async def undelete_copy(
+    tx: Tx, context: WriteContext, row: Memory, *, actor: str, reason: str
+) -> None:
+    """Undo `hide_copies`, unless the copy has expired or its home has removed it meanwhile."""
+    now = context.now()
+    has_expired = row.expires_at is not None and row.expires_at <= now
+    is_withdrawn = (await withdrawals.versions(tx, [row.id])).get(row.id, 0) > row.hlc
+    if has_expired or is_withdrawn or await tombstones.existing(tx, [row.id]):
+        return
+    await history.record(tx, row, "recovered", now=now, changed_by=actor, reason=reason)
+    live = replace(row, deleted_at=None)
+    await memories.change(tx, live)
+    tx.changes.restore(live)
 
 
 async def undelete_derived(tx: Tx, context: WriteContext, source: Memory, *, actor: str) -> None:

@@ -13,8 +13,8 @@ from erasure import users
 from erasure.logged_scopes import log_restriction
 from node.memory.context import WriteContext
 from node.memory.forget import MAX_IDS
-from node.memory.soft_delete import hide_rows
-from node.memory.undelete import undelete_derived, undelete_row
+from node.memory.soft_delete import hide_copies, hide_rows
+from node.memory.undelete import undelete_copy, undelete_derived, undelete_row
 from storage.errors import ScopeErased
 from storage.local_node import LocalNode
 from storage.memory_changes import Cause
@@ -32,9 +32,10 @@ REASON = "restricted"
 async def restrict(
     context: WriteContext, ids: Sequence[MemoryId], *, actor: str, at: datetime | None = None
 ) -> list[MemoryId]:
-    """Restrict those of up to 500 memories that are of this node's agents, and their claims.
+    """Restrict up to 500 memories and the claims derived from them. Idempotent.
 
-    Returns the ones that were not restricted before. Peers delete their copies. Idempotent.
+    Returns those of this node's agents that were not restricted before; peers delete their copies
+    of them. Copies of other nodes' memories are hidden here, since their home may be down.
     """
 
     async def work(tx: Tx) -> list[MemoryId]:
@@ -43,7 +44,12 @@ async def restrict(
         own = [row for row in rows if context.node.keys.has_agent(row.agent_id)]
         live = [row for row in own if row.deleted_at is None]
         await hide_rows(tx, context.node, live, Cause.RESTRICTION, actor=actor, reason=REASON)
-        return await restrictions.restrict(tx, [row.id for row in own], at or context.now())
+        own_ids = {row.id for row in own}
+        copies = [row for row in rows if row.id not in own_ids and row.deleted_at is None]
+        await hide_copies(tx, context.node, copies, Cause.RESTRICTION, actor=actor, reason=REASON)
+        hidden = [row.id for row in own + copies]
+        new = await restrictions.restrict(tx, hidden, at or context.now())
+        return [each for each in new if each in own_ids]
 
     return await context.publisher.commit(work)
 
@@ -67,11 +73,14 @@ async def lift(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) ->
 
 
 async def _lift(tx: Tx, context: WriteContext, memory_id: MemoryId, actor: str) -> bool:
-    """Lift one restriction; False if the memory stays deleted."""
+    """Lift one restriction; False for a copy, and if the memory stays deleted."""
     await context.derivations.lock_owners(tx, [memory_id])
     if not await restrictions.lift(tx, memory_id):
         return False
     (row,) = await memories.by_ids(tx, [memory_id], lock=True)
+    if not context.node.keys.has_agent(row.agent_id):
+        await undelete_copy(tx, context, row, actor=actor, reason=REASON)
+        return False
     if not await undelete_row(tx, context, row, actor=actor, reason=REASON):
         return False
     await undelete_derived(tx, context, row, actor=actor)

@@ -11,7 +11,7 @@ from erasure import legal_holds
 from node.privacy import restriction
 from storage.errors import Conflict, MnemeshError
 from storage.identity import order_records
-from storage.model import Scope, ScopeKind, parse_id
+from storage.model import Scope, ScopeKind, id_text, parse_id
 from storage.rows.privacy import orders
 from storage.rows.privacy.holds import HoldFacts
 from storage.user_scope import UserScope
@@ -157,6 +157,31 @@ async def test_a_memory_is_hidden_while_any_restriction_covers_it(aged):
     assert await readable(second) == set()
     await call(first.node, "lift_restriction", **listing(a, b))
     assert await readable(second) == {"a", "b"}
+
+
+async def test_copies_are_hidden_while_their_home_is_down(aged):
+    first, second = await two(aged)
+    shared = await second.write("roses of Cara")
+    await first.holds("roses of Cara")
+    await aged.stop(second)
+
+    async def recalled() -> int:
+        return len((await call(first.node, "recall", query="roses", agent_id="first"))["results"])
+
+    placed = await call(first.node, "restrict", memories=[id_text(shared)])
+    assert (placed["complete"], await recalled()) == (False, 0)
+    await call(first.node, "end_restriction", id=placed["restriction"])
+    assert await recalled() == 1
+
+    placed = await call(first.node, "restrict", memories=[id_text(shared)])
+    await aged.start(second)
+
+    async def is_gone() -> bool:
+        return not await first.node.has(shared)
+
+    await until(is_gone, "the withdrawal of the copy", 30)
+    await call(first.node, "end_restriction", id=placed["restriction"])
+    await until(recalled, "the new copy", 30)
 
 
 async def test_a_request_learns_of_a_late_confirmation(aged):

@@ -466,7 +466,7 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
         what = "plain hashes of user ids"
         why = "find what a legal hold on the user covers"
         kept.append(Retained(what, held, why, "legal", _UNTIL_RELEASE))
-    if isinstance(scope, UserScope) and (placed := await orders.count_of_user(tx, scope.digest)):
+    if placed := await orders.count_with_users(tx, scope):
         what = "user ids in holds and restrictions"
         kept.append(
             Retained(what, placed, "apply and end them on all nodes", "legal", "order ends")

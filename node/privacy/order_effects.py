@@ -51,6 +51,8 @@ class OrderEffects:
 
     def reach(self, order: Order, rights: Rights) -> set[bytes]:
         """The ids of the agents and projects that an open order has to cover now."""
+        if order.number == 0:
+            return set()
         if order.size == 0:
             return {each.id for each in self._owners(order, rights)}
         within = rights.within(order.mandate)
@@ -74,7 +76,8 @@ class OrderEffects:
         """Raises Conflict or ScopeErased while something that the order covers is being erased."""
         reach = self.reach(order, rights)
         if not reach:
-            return Effect(Answer(Verdict.CONFIRMED if order.covered else Verdict.NOT_ALLOWED))
+            is_in_force = order.covered or order.number == 0
+            return Effect(Answer(Verdict.CONFIRMED if is_in_force else Verdict.NOT_ALLOWED))
         terms = (await self._db.read(orders.record, order.id)).terms
         assert terms is not None
         if terms.memories is not None:

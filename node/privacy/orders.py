@@ -267,15 +267,22 @@ class Orders:
                 await self._send(order, [peer])
                 return Answer(Verdict.NOT_ALLOWED)
             if order is None or _is_news(order, record, mandate):
-                number = 0 if order is None else order.number  # nobody sees a mere end
-                if order is None and record.terms is not None:
-                    number = await self._db.transact(orders.next_number, header.kind)
+                number = await self._number_for(record) if order is None else order.number
                 new = NewRecord(wire=wire, mandate=mandate, number=number)
                 order = await self._store(new, header.id)
             if order.verdict is not Verdict.CONFIRMED:
                 order = (await self._enforce(order, actor)).order
+            if record.terms is None:
+                await self._end_own_parts(header, mandate, actor)
             assert order.verdict is not None
             return Answer(order.verdict, order.changed)
+
+    async def _number_for(self, record: OrderRecord) -> int:
+        """It is 0 for what has no effect: a mere end, or a hold of which this node has a part."""
+        header = record.header
+        if record.terms is None or (header.kind == "hold" and await self._other_parts(header)):
+            return 0
+        return await self._db.transact(orders.next_number, header.kind)
 
     def _verify(self, record: OrderRecord, signed: order_records.SignedOrder) -> Mandate:
         """Raises Unverifiable if neither the signer nor a key of the record is known here."""
@@ -398,6 +405,24 @@ class Orders:
             self._mesh.outbox_due.notify()
 
     # Stored data
+
+    async def _other_parts(self, header: Header) -> list[Order]:
+        """Each node has adopted its own part of a hold or a list. Those have the same time."""
+        if not header.is_adopted:
+            return []
+        live = await self._db.read_committed(orders.select, kind=header.kind, only_live=True)
+        return [
+            each
+            for each in live
+            if each.header.is_adopted and each.header.placed_at == header.placed_at
+            if each.header.origin != header.origin and not each.is_ended
+        ]
+
+    async def _end_own_parts(self, header: Header, mandate: Mandate, actor: str) -> None:
+        for part in await self._other_parts(header):
+            is_own = part.header.origin == self._node.node_id
+            if is_own and self.rights.may_end(part.header, mandate):
+                await self._end(part, actor)
 
     async def adopt(self) -> None:
         """Make an order of each hold and restriction without one, as up to release 0.9."""

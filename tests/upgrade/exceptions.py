@@ -41,6 +41,8 @@ BROKEN_AFTER_NINTH = (
     r"^http POST /api/node/rotate-key body$",  # that was its only field
     # What a dated claim corrects is on its row of the graph, since it applies only from that date.
     r"^/api/memory/export\[\]\.corrects is missing$",
+    # The hold of a user names its agent or project.
+    r"^/api/holds\.holds\[\]\.name was None and is ",
     # It was always 0.
     r"^metric mnemesh_gossip_hlc_parked$",
 )

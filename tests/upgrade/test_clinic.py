@@ -148,7 +148,8 @@ def release_hold(mesh: tuple[Member, Member], patient: str) -> None:
     (number,) = holds_of(a)
     assert len(holds_of(b)) == 1
     a.http.call("DELETE", f"/api/holds/{number}")
-    assert holds_of(a) == holds_of(b) == []
+    assert holds_of(a) == []
+    until(lambda: holds_of(b) == [])  # until `a` has confirmed the end of the part of `b`
 
 
 def test_the_hold_of_a_user_protects_old_and_new_notes_on_both_nodes_until_its_release(

@@ -15,7 +15,6 @@ from node.privacy.operations.reach import NodeReached
 from node.privacy.orders import Done
 from storage.identity.order_records import Verdict
 from storage.model import NodeId, Scope
-from storage.rows.privacy import orders
 from storage.rows.privacy.orders import Answer, Order
 
 WAITING: Final = "waiting"
@@ -101,23 +100,11 @@ def _node(call: Call, node_id: NodeId, answers: Sequence[Answer | None]) -> Node
 
 
 async def end_all(call: Call, chosen: Sequence[Order]) -> list[Done]:
-    """End orders, and wait for the members within reach. Raises Conflict, with none ended.
-
-    Each node has adopted its own part of an earlier hold or list. Those parts have the same time.
-    """
+    """End orders, and wait for the members within reach. Raises Conflict, with none ended."""
     placing = call.services.orders
-    ending = {each.id: each for each in chosen}
-    if any(each.header.is_adopted for each in chosen):
-        times = {(x.header.kind, x.header.placed_at) for x in chosen if x.header.is_adopted}
-        origins = {each.header.origin for each in chosen}
-        for order in await call.services.db.read(orders.select, only_live=True):
-            header = order.header
-            is_part = header.is_adopted and (header.kind, header.placed_at) in times
-            if is_part and header.origin not in origins:
-                ending.setdefault(order.id, order)
-    for order in ending.values():
+    for order in chosen:
         if not order.is_ended:
             await placing.check_may_end(order)
-    ended = [await placing.end(order_id, call.credential.actor) for order_id in ending]
+    ended = [await placing.end(order.id, call.credential.actor) for order in chosen]
     await placing.await_answers([each.order for each in ended])
     return ended

@@ -2,7 +2,7 @@
 CREATE TABLE orders (
     id id16 PRIMARY KEY,
     kind text NOT NULL CHECK (kind IN ('hold', 'restriction')),
-    -- What officers call it on this node. That of a hold is its number in `erasure_holds`.
+    -- What officers call it on this node. That of a hold is its number in `erasure_holds`. It is 0 if it has no effect.
     number bigint NOT NULL,
     header bytea NOT NULL,
     -- The newest signed record, and what this node has verified of its signatures.

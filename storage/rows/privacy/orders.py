@@ -225,8 +225,10 @@ async def user_id(tx: Tx, digest: bytes) -> str | None:
     return found
 
 
-async def count_of_user(tx: Tx, digest: bytes) -> int:
-    return int(await tx.fetchval(SQL.count_of_user, user=digest))
+async def count_with_users(tx: Tx, scope: Scope) -> int:
+    """The number of orders that name a user, or any user of an agent or project."""
+    digest = scope.digest if isinstance(scope, UserScope) else None
+    return int(await tx.fetchval(SQL.count_with_users, user=digest, owner=scope.id))
 
 
 async def unordered_holds(tx: Tx) -> list[Unordered]:

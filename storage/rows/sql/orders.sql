@@ -134,6 +134,9 @@ DELETE FROM outbox WHERE topic IN ('order.placed', 'order.ended') AND subject = 
 -- The peers that have a frame about each order waiting.
 SELECT subject, peer FROM outbox WHERE state IN ('ready', 'sent') AND topic IN ('order.placed', 'order.ended');
 
--- name: count_of_user
--- The number of orders that name a user.
-SELECT count(*) FROM orders WHERE user_digest = :user;
+-- name: count_with_users
+-- The number of orders that name one user, or that name any user of an owner or of the agents of that project.
+SELECT count(*) FROM orders
+WHERE user_digest = :user::bytea OR (:user::bytea IS NULL AND user_digest IS NOT NULL AND covered && ARRAY(
+    SELECT :owner::bytea UNION ALL SELECT agent_id FROM agents WHERE project_id = :owner::bytea
+    UNION ALL SELECT agent_id FROM agent_cards WHERE project_id = :owner::bytea));

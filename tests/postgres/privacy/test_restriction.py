@@ -88,10 +88,14 @@ async def test_an_erasure_removes_restricted_memories(edge: Edge) -> None:
     assert (await edge.post("/api/restrictions", body)).json() == {
         "restricted": [memory],
         "elsewhere": {},
+        "restriction": 1,
+        "complete": True,
     }
     assert (await edge.post("/api/restrictions", body)).json() == {
         "restricted": [],
         "elsewhere": {},
+        "restriction": 1,
+        "complete": True,
     }
     plan = (await edge.post("/api/erasures/selection", body | {"dry_run": True})).json()["plan"]
     assert plan["tiers"]["pg.memories"] == 1

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import trio
 
-from erasure import driver, legal_holds
+from erasure import driver
 from erasure.tier_registry import OTHER_TIERS, TABLE_TIERS
 from erasure.user_records import read
 from node.cli.privacy.erase import PENDING
@@ -105,6 +105,7 @@ async def test_a_restriction_under_a_narrower_scope_ends_with_the_erasure(
         scope = {"kind": wider, "id": "support" if wider == "agent" else "team"}
         begun = await node.post("/api/erasures", {"scope": scope})
         await driver.drive(node.services.erasure, begun.json()["erasure_id"])
+    await node.services.orders.follow()
     assert await left_of_ann(node) == []
     if wider == "user":
         await remember(node, ANN, "Ann is back")
@@ -123,9 +124,11 @@ async def test_a_hold_under_a_narrower_scope_is_stated_and_leaves_nothing(node: 
     await ok(node, "/api/users/restrict", WHOSE)
     hold = await ok(node, "/api/users/hold", WHOSE | {"ground": "law"})
     done = await erase(node, agent_id=None, project="team")
-    assert "plain hashes of user ids" in [each["what"] for each in stated(done)["retained"]]
-    await legal_holds.release(node.services.erasure, hold["hold"], bytes(32))
+    retained = {each["what"] for each in stated(done)["retained"]}
+    assert retained >= {"plain hashes of user ids", "user ids in holds and restrictions"}
+    assert (await node.request("DELETE", f"/api/holds/{hold['hold']}")).is_success
     assert await driver._attempt(node.services.erasure, done["erasure_id"])
+    await node.services.orders.follow()
     assert await left_of_ann(node) == []
     await remember(node, ANN, "Ann is back")
 

@@ -64,12 +64,12 @@ def test_a_member_cannot_keep_a_memory_from_its_erasure_by_listing_it_first(tmp_
 
 def test_a_list_means_the_same_memories_at_another_node(tmp_path: Path) -> None:
     file = tmp_path / "ann.jsonl"
-    missed = {"node_id": HERE, "name": "berlin", "reached": False, "why": "it is down"}
+    missed = {"node_id": HERE, "name": "berlin", "reached": False, "state": "waiting"}
     script = [
         answer(HERE, OWN, members=(THERE,)),
         answer(THERE, FOREIGN),
         (200, [{"node_id": THERE}]),
-        (200, [{"restricted": [FOREIGN], "nodes": [missed]}]),
+        (200, [{"restricted": [FOREIGN], "nodes": [missed], "complete": False}]),
         answer(THERE),
     ]
     with a_node_that_says(script) as (url, _):
@@ -77,7 +77,8 @@ def test_a_list_means_the_same_memories_at_another_node(tmp_path: Path) -> None:
         CliRunner().invoke(cli, [*search, "ann", "-o", str(file)])
         placed = CliRunner().invoke(cli, ["restriction", "place", str(file), "--url", url])
         added = CliRunner().invoke(cli, [*search, "--add", str(file)])
-    assert "The node berlin has not confirmed this step, because it is down." in placed.stderr
+    assert "The node berlin has not confirmed this step yet." in placed.stderr
+    assert placed.exit_code == 2
     assert "continue there" in added.stderr
     listed = read_list(file)
     listed.move_to(THERE)

@@ -1,17 +1,47 @@
-/** Work that a button or form starts: it runs once at a time, and shows its progress and its end. */
+/** Work that a button or form starts: it runs once for each decision, and shows its progress and its end. */
 import { html, useEffect, useRef, useState } from "./vendor/preact.js";
 import { Fault, Marked } from "./parts.js";
 import { T } from "./texts.js";
 
+const REPEAT_MS = 1000;
+const REPEAT_PIXELS = 10;
+
 /**
- * `run` takes a function, and ignores further calls until that has ended. The function can report
- * `{ text, done, of }` as its progress, and can return a sentence about its result.
+ * The last click, which is settled `at` a time, or null if something was typed since.
+ *
+ * A click at the same spot soon afterwards is a repetition, whatever it hits: by then the spot may
+ * hold the button of the next row, or the one that confirms.
+ */
+let lastClick = null;
+let isRepetition = false;
+
+/** Where a click was. One by the keyboard is in the middle of its button. */
+function spotOf({ detail, clientX, clientY, target }) {
+  if (detail) return { x: clientX, y: clientY };
+  const { x, y, width, height } = target.getBoundingClientRect();
+  return { x: x + width / 2, y: y + height / 2 };
+}
+
+function noteClick(event) {
+  const click = { ...spotOf(event), at: performance.now() };
+  const isNear = lastClick && Math.hypot(click.x - lastClick.x, click.y - lastClick.y) < REPEAT_PIXELS;
+  isRepetition = isNear && click.at - lastClick.at < REPEAT_MS;
+  lastClick = click;
+}
+
+addEventListener("click", noteClick, { capture: true });
+addEventListener("input", () => (lastClick = null), { capture: true });
+
+/**
+ * `run` takes a function from the handler of a click or a form. It ignores calls until that function
+ * has ended, and those that repeat a click. The function can report `{ text, done, of }` as its
+ * progress, and can return a sentence about its result.
  */
 export function useWork() {
   const [state, change] = useState({});
   const isRunning = useRef(false); // a second click can come before the button is drawn as disabled
   const run = async (work) => {
-    if (isRunning.current) return;
+    if (isRunning.current || (lastClick && isRepetition)) return;
     isRunning.current = true;
     change({ busy: true });
     try {
@@ -20,6 +50,7 @@ export function useWork() {
       change({ fault });
     } finally {
       isRunning.current = false;
+      if (lastClick) lastClick.at = performance.now(); // the page moves only now
     }
   };
   /** A form's handler, which runs `work` with the form's fields and the function for progress. */

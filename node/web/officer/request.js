@@ -28,7 +28,7 @@ function Letter({ request }) {
   const kind = request.decision ? "answer" : request.extension_reason ? "extension" : "receipt";
   return html`<h2>${R.letters[kind]}</h2>
     <${Answer} of=${letter}>${(text) => html`<p class="row">
-        <button class="plain" onClick=${() => save(new Blob([text]), `request-${request.request}-${kind}.txt`)}>${R.saveLetter}</button>
+        <${Action} kind="plain" act=${() => save(new Blob([text]), `request-${request.request}-${kind}.txt`)}>${R.saveLetter}<//>
         <span class="said quiet">${R.completeLetter}</span></p>
       <div class="context text" role="region" aria-label=${R.letters[kind]}>${text}</div>`}<//>`;
 }

@@ -91,7 +91,7 @@ export function SelectionActions({ selection, total, restricted, markRestricted,
   return html`<p class="row">
       <strong class="said" role="status">${S.count(ticked.length, total)}</strong>
       <button class="plain" disabled=${!ticked.length || exporting.busy} onClick=${() => exporting.run(exportTicked)}>${S.export}</button>
-      <button class="plain" disabled=${!ticked.length} onClick=${saveList}>${S.saveList}</button>
+      <button class="plain" disabled=${!ticked.length} onClick=${() => exporting.run(saveList)}>${S.saveList}</button>
       ${isOfNode && opener("restrict")}
       ${ticked.some((each) => restricted.has(each.id)) && opener("lift")}
       ${isOfNode && opener("hold")}

@@ -40,6 +40,14 @@ class ClaimPayload(Payload, kw_only=True):
     group_key: str | None = None
     kind: Kind = "attribute"
 
+    def slot_in(self, aspect: Aspect) -> Slot:
+        """Raises InvalidInput for an invalid key."""
+        key = slot_key(self.claim_key, "payload.claim_key")
+        if key is None:
+            raise InvalidInput("payload.claim_key is required")
+        group = slot_key(self.group_key, "payload.group_key") or GENERAL
+        return Slot(aspect.id, self.kind, group, key)
+
 
 class AddClaimValue(ClaimPayload, kw_only=True):
     """A value for a slot; entity and aspect are created if missing.
@@ -116,6 +124,18 @@ class CreatePolicy(Payload, kw_only=True):
     @property
     def statement(self) -> str | None:
         return self.content
+
+    @property
+    def claim(self) -> AddClaimValue:
+        """The rule as a constraint of the aspect `policy`."""
+        return AddClaimValue(
+            entity=self.entity,
+            aspect="policy",
+            group_key="policy",
+            claim_key=self.kind,
+            kind="constraint",
+            value=self.content,
+        )
 
 
 class _FilledSlot(msgspec.Struct, frozen=True):
@@ -319,17 +339,7 @@ async def restore_claim_version(
 
 async def create_policy(change: OntologyChange, given: CreatePolicy) -> dict[str, Any]:
     """Add a rule to an entity: a constraint of its aspect `policy`."""
-    done = await add_claim_value(
-        change,
-        AddClaimValue(
-            entity=given.entity,
-            aspect="policy",
-            group_key="policy",
-            claim_key=given.kind,
-            kind="constraint",
-            value=given.content,
-        ),
-    )
+    done = await add_claim_value(change, given.claim)
     return done | {"policyKind": slot_key(given.kind, "payload.kind")}
 
 
@@ -346,12 +356,7 @@ async def _slot_or_new(
 async def _filled_slot(
     change: OntologyChange, given: ClaimPayload, entity: Entity, aspect: Aspect
 ) -> _FilledSlot:
-    key = slot_key(given.claim_key, "payload.claim_key")
-    if key is None:
-        raise InvalidInput("payload.claim_key is required")
-    slot = Slot(
-        aspect.id, given.kind, slot_key(given.group_key, "payload.group_key") or GENERAL, key
-    )
+    slot = given.slot_in(aspect)
     versions = await change.rows.values(slot)
     source = change.source
     labels = Labels.of(source)

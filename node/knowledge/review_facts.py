@@ -163,12 +163,15 @@ async def quotes_of(context: IndexContext, agent: AgentProfile, proposal: Propos
     found = []
     for quote in quotes or ([""] if source is not None else []):
         memory = next((each for each in texts if quote in each.content), None)
-        found.append(Quoted(memory, quote if memory is None else _around(memory.content, quote)))
+        found.append(
+            Quoted(memory, quote if memory is None else excerpt_around(memory.content, quote))
+        )
     return found
 
 
-def _around(text: str, quote: str) -> str:
-    start = max(text.index(quote) + len(quote) // 2 - EXCERPT // 2, 0)
+def excerpt_around(text: str, quote: str) -> str:
+    """The part of a text around a quote, or its start if it lacks the quote."""
+    start = max(text.find(quote) + len(quote) // 2 - EXCERPT // 2, 0) if quote in text else 0
     return text[start : start + EXCERPT]
 
 

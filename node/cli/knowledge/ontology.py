@@ -11,8 +11,8 @@ from typing import Any, Final, cast
 import click
 
 from mnemesh.types import ChangeItem
-from node.cli.calls import AGENT, Answer, argument, calls, option
-from node.cli.command_group import ERROR, CommandGroup, Failure, agent_option, json_option
+from node.cli.calls import AGENT, Answer, argument, calls, option, value_of
+from node.cli.command_group import ERROR, CommandGroup, Failure, agent_option, combined, json_option
 from node.cli.command_help import Command
 from node.cli.knowledge.changes import (
     CHANGE_COMMANDS,
@@ -22,7 +22,8 @@ from node.cli.knowledge.changes import (
 )
 from node.cli.knowledge.claims import CLAIM_COMMANDS
 from node.cli.node_api import Api, Method, Node, with_node
-from node.cli.terminal import age, print_json, print_pairs, safe, table
+from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
+from node.cli.user_options import all_users_option
 from node.importing.origins import Origin, label
 from node.text_files import TextError, json_objects
 
@@ -210,31 +211,62 @@ def proposals() -> None:
     operation=option("--operation", metavar="NAME", help="Only this kind of operation."),
     limit=option("-l", "--limit", type=click.INT, help="Operations per page, 1 to 200 [50]."),
     offset=option("--offset", type=click.INT, help="Number of operations to skip."),
-    agent_id=AGENT,
+    agent_id=value_of("agent", combined(agent_option, all_users_option)),
 )
 def proposals_list(answer: Answer) -> None:
     """List operations, most recently changed first.
 
+    Each has its author and its source, and a pending one has the current value of what it changes.
+    To decide on one of a user's graph, pass that user's id with --user.
+
     \b
-    Example:
+    Examples:
       mnemesh ontology proposals list --status pending
+      mnemesh ontology proposals list --status pending --all-users
     """
-    table(
-        ("id", "age", "status", "by", "operation", "why"),
-        [
-            (
-                one["id"],
-                age(one["updatedAt"]),
-                one["status"],
-                one["createdBy"],
-                one["operation"],
-                one["rationale"] or "-",
-            )
-            for one in answer["items"]
-        ],
-    )
-    if not answer["items"]:
+    items = answer["items"]
+    rows = [*map(_proposal_cells, items)]
+    heads = [head for head in rows[0] if any(row[head] for row in rows)] if rows else []
+    table(heads, [[row[head] or "-" for head in heads] for row in rows])
+    first = answer["offset"] + 1
+    last = answer["offset"] + len(items)
+    total = answer["total"]
+    if items:
+        more = f"; more with --offset {last}" if last < total else ""
+        click.echo(f"{first:,} to {last:,} of {total:,}{more}", err=True)
+    elif total:
+        click.echo(f"the list ends after {total:,}", err=True)
+    if of_users := answer.get("ofUsers"):
+        click.echo(f"{of_users:,} more in users' graphs: add --all-users", err=True)
+    elif not total:
         click.echo("other agents or users may have proposals: `mnemesh pipeline status`", err=True)
+
+
+def _proposal_cells(one: Mapping[str, Any]) -> dict[str, str | None]:
+    names = one.get("names", {})
+
+    def told(value: object) -> str:
+        if isinstance(value, list):
+            return ", ".join(map(told, value))
+        return names.get(value, value) if isinstance(value, str) else json.dumps(value)
+
+    given = {name: value for name, value in one["payload"].items() if value is not None}
+    quotes = [each["quote"] for each in one["evidence"] if "quote" in each]
+    if not quotes and "source" in one:
+        quotes = [one["source"]["excerpt"]]
+    source = [one["sourcePath"] or one["sourceId"], *(f'"{one_line(each)}"' for each in quotes)]
+    return {
+        "id": one["id"],
+        "age": age(one["updatedAt"]),
+        "status": one["status"],
+        "by": one["createdBy"],
+        "operation": one["operation"],
+        "user": one.get("userId"),
+        "change": "; ".join(f"{name}: {told(value)}" for name, value in given.items()),
+        "current": "; ".join(one.get("current", ())),
+        "source": " ".join(filter(None, source)),
+        "why": one["rationale"],
+    }
 
 
 @proposals.command("show")

@@ -13,6 +13,7 @@ from pydantic import Field
 
 from node.access.tokens import Permission
 from node.api.inputs import (
+    AllUsers,
     Flag,
     Fraction,
     General,
@@ -29,7 +30,7 @@ from node.api.operation import Call, operation
 from node.api.problems import ErrorBody, failed_item
 from node.api.results import CamelResult, JsonObject, Omittable
 from node.api.route import Route
-from node.knowledge import review_facts
+from node.knowledge import review_facts, reviews
 from node.knowledge.graph_transaction import Outcome
 from node.knowledge.make_changes import (
     MAX_OPERATIONS,
@@ -42,17 +43,26 @@ from node.knowledge.make_changes import (
 )
 from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.operations.entities import GRAPH_READ, GraphInput, Limit, Offset, read_graph
-from node.knowledge.operations.results import OffsetPage, ProposalInfo, from_row, proposal_info
+from node.knowledge.operations.results import (
+    OffsetPage,
+    ProposalInfo,
+    ProposalSource,
+    from_row,
+    proposal_info,
+)
 from node.knowledge.review_facts import (
     ClaimConflict,
     conflicts,
+    excerpt_around,
     extract,
     quotes_of,
 )
+from node.knowledge.reviews import Review
 from storage.errors import InvalidInput, MnemeshError, NotFound
-from storage.model import id_text
+from storage.model import id_text, iso_time
 from storage.rows.knowledge import proposals
 from storage.rows.knowledge.proposals import PENDING, Proposal
+from storage.users import GENERAL
 
 Text: TypeAlias = Annotated[str, Field(max_length=4_000)]
 Origin: TypeAlias = Annotated[str, Field(max_length=1_024)]
@@ -129,8 +139,9 @@ class ProposalBatch(GraphInput):
 
 @dataclass(slots=True, kw_only=True)
 class ProposalListInput(GraphInput):
-    """A page of the log of operations."""
+    """A page of the log of operations; `all_users` adds those of every user's graph."""
 
+    all_users: AllUsers = False
     status: Literal["pending", "applied", "rejected", "failed"] | None = None
     operation: Name | None = None
     limit: Limit = 50
@@ -222,9 +233,15 @@ class ProposalList(CamelResult):
 
 
 class ProposalPage(OffsetPage):
-    """A page of proposals."""
+    """A page of proposals; `total` counts those of all pages.
+
+    A list without a user leaves out `ofUsers` further ones, which are in users' graphs. Only a
+    credential with the permission `all_users` gets that number.
+    """
 
     items: list[ProposalInfo]
+    total: int
+    of_users: Omittable[int] = UNSET
 
 
 class ExtractedFact(CamelResult):
@@ -490,16 +507,35 @@ repair_duplicates: Final = consolidate.alias(
 @operation(Permission.RECALL, Route("GET", "/api/ontology/proposals"), **GRAPH_READ)
 async def list_proposals(call: Call, given: ProposalListInput) -> ProposalPage:
     """The log of operations on the knowledge graph, most recently changed first."""
-    found = await read_graph(
-        call,
-        given,
-        proposals.page,
+    services = call.services
+    may_see_all = Permission.ALL_USERS in call.credential.permissions
+    found = await services.db.read(
+        reviews.page,
+        services.agents.viewer(call.viewer(given.agent_id)),
+        services.index.now(),
         status=given.status,
         operation=given.operation,
         limit=given.limit,
         offset=given.offset,
+        counts_users=may_see_all and call.users == GENERAL,
     )
-    return ProposalPage(given.limit, given.offset, [*map(proposal_info, found)])
+    items = [*map(_reviewed, found.reviews)]
+    return ProposalPage(given.limit, given.offset, items, found.total, found.of_users or UNSET)
+
+
+def _reviewed(review: Review) -> ProposalInfo:
+    proposal = review.proposal
+    info = proposal_info(proposal)
+    info.user_id = review.user_id or UNSET
+    if (source := review.source) is not None:
+        quote = str(proposal.evidence[0].get("quote", "")) if proposal.evidence else ""
+        excerpt = excerpt_around(source.content, quote)
+        said_at = iso_time(source.created_at)
+        info.source = ProposalSource(id_text(source.id), source.who, excerpt, said_at)
+    if proposal.status == PENDING:
+        info.current = [*review.current]
+        info.names = {**review.names}
+    return info
 
 
 @operation(Permission.RECALL, Route("GET", "/api/ontology/proposals/conflicts"), **GRAPH_READ)
@@ -540,7 +576,14 @@ async def get_evidence(call: Call, given: ProposalInput) -> ProposalEvidence:
 @operation(Permission.RECALL, Route("GET", "/api/ontology/proposals/{proposal}"), **GRAPH_READ)
 async def get_proposal(call: Call, given: ProposalInput) -> ProposalInfo:
     """One operation of the log."""
-    return proposal_info(await _find_proposal(call, given))
+    services = call.services
+    viewer = services.agents.viewer(call.viewer(given.agent_id))
+    found = await services.db.read(
+        reviews.of_proposal, viewer, services.index.now(), given.proposal
+    )
+    if found is None:
+        raise NotFound("Proposal not found")
+    return _reviewed(found)
 
 
 async def _find_proposal(call: Call, given: ProposalInput) -> Proposal:

@@ -189,8 +189,22 @@ class ContradictionInfo(CamelResult):
     status: Literal["active", "resolved"]
 
 
+class ProposalSource(CamelResult):
+    """The memory that an operation comes from, with the part of its text around the evidence."""
+
+    memory_id: str
+    who: str | None
+    excerpt: str
+    created_at: Time
+
+
 class ProposalInfo(CamelResult):
-    """An operation on the graph, pending or decided. `result` depends on the operation."""
+    """An operation on the graph, pending or decided. `result` depends on the operation.
+
+    When it is read or listed, it names the `userId` of its graph and its `source`, if it has them.
+    A pending one also has the `current` values of what it changes, and the `names` for the ids in
+    its payload.
+    """
 
     id: str
     operation: str
@@ -212,6 +226,10 @@ class ProposalInfo(CamelResult):
     applied_at: Time | None
     rejected_by: str | None
     rejected_at: Time | None
+    user_id: Omittable[str] = UNSET
+    source: Omittable[ProposalSource] = UNSET
+    current: Omittable[list[str]] = UNSET
+    names: Omittable[dict[str, str]] = UNSET
 
 
 class SessionDigest(CamelResult):
@@ -287,4 +305,5 @@ def proposal_info(proposal: Proposal) -> ProposalInfo:
         applied_at=at if is_applied else None,
         rejected_by=by if is_rejected else None,
         rejected_at=at if is_rejected else None,
+        **dict.fromkeys(("user_id", "source", "current", "names"), UNSET),
     )

@@ -8,10 +8,11 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from storage.model import MemoryId, id_text
+from storage.model import MemoryId, Viewer, id_text
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge.graphs import Graphs
+from storage.users import UserId
 
 SQL = load("proposals")
 PENDING: Final = "pending"
@@ -126,15 +127,55 @@ async def page(
     offset: int,
 ) -> list[Proposal]:
     """Proposals, most recently changed first."""
+    found = await page_with_graphs(
+        tx, graphs.own, status=status, operation=operation, limit=limit, offset=offset
+    )
+    return [proposal for proposal, _ in found]
+
+
+async def page_with_graphs(
+    tx: Tx,
+    graphs: Sequence[int],
+    *,
+    status: str | None,
+    operation: str | None,
+    limit: int,
+    offset: int,
+) -> list[tuple[Proposal, int]]:
+    """As `page`, each with the id of its graph."""
     rows = await tx.fetch(
         SQL.proposals_page,
-        graphs=graphs.own,
+        graphs=graphs,
         status=status,
         operation=operation,
         limit=limit,
         offset=offset,
     )
-    return [_from_row(row) for row in rows]
+    return [(_from_row(row), row["graph_id"]) for row in rows]
+
+
+async def count(tx: Tx, graphs: Sequence[int], *, status: str | None, operation: str | None) -> int:
+    """The number of proposals on all pages."""
+    found = await tx.fetchval(
+        SQL.count_proposals, graphs=graphs, status=status, operation=operation
+    )
+    return int(found)
+
+
+async def graphs_of_users(tx: Tx, viewer: Viewer, status: str | None) -> dict[int, UserId]:
+    """The graphs of all users of an agent that have proposals with this status, with their users.
+
+    Users who are restricted or being erased are left out.
+    """
+    rows = await tx.fetch(
+        SQL.graphs_of_users,
+        agent_id=viewer.agent_id,
+        project_id=viewer.project,
+        projects=sorted(viewer.projects),
+        confined=viewer.confined,
+        status=status,
+    )
+    return {row["graph_id"]: row["user_id"] for row in rows}
 
 
 async def settle(tx: Tx, proposal: Proposal, now: datetime) -> None:

@@ -38,6 +38,27 @@ WHERE graph_id = ANY (:graphs::integer[]) AND (:status::text IS NULL OR status =
   AND (:operation::text IS NULL OR operation = :operation) AND NOT is_restricted(memory_ids)
 ORDER BY updated_at DESC, id LIMIT :limit OFFSET :offset;
 
+-- name: count_proposals
+-- The number of rows on all pages of `proposals_page`.
+SELECT count(*) FROM ontology_proposals
+WHERE graph_id = ANY (:graphs::integer[]) AND (:status::text IS NULL OR status = :status)
+  AND (:operation::text IS NULL OR operation = :operation) AND NOT is_restricted(memory_ids);
+
+-- name: graphs_of_users
+-- The readable graphs of an agent's users that have proposals, except of those who are restricted or being erased.
+-- OFFSET keeps the planner from opening the graphs of every user.
+SELECT graph_id, user_id FROM (
+    SELECT graph_id, user_id FROM graphs g
+    WHERE agent_id = :agent_id AND user_id IS NOT NULL
+      AND EXISTS (SELECT FROM ontology_proposals p
+                  WHERE p.graph_id = g.graph_id AND (:status::text IS NULL OR p.status = :status))
+    OFFSET 0
+) g
+WHERE graph_id = ANY (open_graphs(:agent_id, :project_id::bytea, :projects::bytea[], :confined, g.user_id, false))
+  AND user_digest(user_id) NOT IN (
+      SELECT user_digest FROM scopes
+      WHERE user_digest IS NOT NULL AND owner_id IN (:agent_id, :project_id) AND (restricted OR open_epoch IS NULL));
+
 -- name: settle_proposal
 -- Store the outcome of a pending proposal.
 UPDATE ontology_proposals

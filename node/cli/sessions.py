@@ -272,15 +272,18 @@ def show(
         print_json(answer)
         return
     _describe(answer)
+    edited = {each["position"] for each in answer["edits"]}
     for each in sorted([*answer["contexts"], *answer["turns"]], key=lambda one: one["position"]):
         if "memories" not in each:
-            click.echo(f"\n{each['position']} {safe(each['who'])}:")
+            mark = " (edited)" if each["position"] in edited else ""
+            click.echo(f"\n{each['position']} {safe(each['who'])}{mark}:")
             _echo_lines(each["content"], "  ")
             continue
         count = memory_count(len(each["memories"]) + each["missing"])
         click.echo(f"\ncontext: {count}, {each['tokens']} of {each['max_tokens']} tokens")
         for memory in each["memories"] if contexts else ():
-            click.echo(f"  {memory['section']}: {safe(one_line(memory['content']))}")
+            author = f"{memory['agent']}: " if "agent" in memory else ""
+            click.echo(safe(f"  {memory['section']}: {author}{one_line(memory['content'])}"))
     if answer["has_more"]:
         click.echo(f"more with --position {answer['turns'][-1]['position'] + 1}", err=True)
 
@@ -295,6 +298,8 @@ def forget(answer: Answer) -> None:
       mnemesh session forget chat-7
     """
     click.echo(f"forgot the session and {memory_count(answer['count'])}")
+    if answer.get("held"):
+        click.echo("a legal hold keeps some of its memories, which are hidden until it ends")
 
 
 def _describe(found: dict[str, Any]) -> None:

@@ -223,6 +223,19 @@ class Packing:
         return [entry for section in HEADINGS for entry in found if entry.section == section]
 
     @property
+    def entries_as_written(self) -> list[Entry]:
+        """In the order of `text`."""
+        return [
+            line.entry
+            for section in HEADINGS
+            for group in self._groups_in(section)
+            for line in self._groups[section, group]
+        ]
+
+    def _groups_in(self, section: Section) -> list[_Group]:
+        return sorted(group for each, group in self._groups if each == section)
+
+    @property
     def tokens(self) -> int:
         """The size of `text`, which never exceeds `max_tokens`."""
         return self._used_tokens if self._lines else 0
@@ -351,7 +364,7 @@ class Packing:
             heading = HEADINGS[section if section in present else "profile"]
             is_plural = section == "summary" and self._under_heading[section] > 1
             parts.append(f"{heading}s" if is_plural else heading)
-            for group in sorted(group for each, group in self._groups if each == section):
+            for group in self._groups_in(section):
                 lines = self._groups[section, group]
                 if lines and group.title:
                     parts.append(group.title)

@@ -19,7 +19,7 @@ def log_record(
     """The record of a context: its memories, and the best hits that share words with the query."""
     matched = {hit.memory.id for hit in found.hits[:LOGGED_MATCHES] if hit.words > 0}
     sections: dict[bytes, str | None] = {}
-    for entry in packing.entries:
+    for entry in packing.entries_as_written:
         for memory_id in entry.ids:
             sections.setdefault(memory_id, entry.section)
     items = len(sections)

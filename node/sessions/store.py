@@ -314,6 +314,7 @@ class Sessions:
         activity = activity._replace(gets_only_new=found.gets_only_new)
         abandoned: list[MemoryId] = []
         if found.position < comparison.end:
+            await self.store_contexts()  # they move with the edit
             db = self._context.db
             abandoned = await db.transact(_rewind, key, self._mark(key), found.position)
         stored: list[Memory] = []

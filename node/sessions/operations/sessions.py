@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
 
 from msgspec import UNSET, structs
 
@@ -212,19 +212,25 @@ class SessionPage(Result):
 
 
 class ReceivedMemory(Result):
-    """A memory that was in a section of a context, as it reads now."""
+    """A memory that was in a section of a context, as it reads now.
+
+    `agent` and `node` name the author of another agent's memory.
+    """
 
     section: str
     id: str
     content: str
     who: str | None
     created_at: Time
+    agent: Omittable[str] = UNSET
+    node: Omittable[str] = UNSET
 
 
 class ReceivedContext(Result):
-    """A context that was built when the session had `position` turns.
+    """A context that the agent received before its turn at `position`.
 
-    `missing` of its memories were deleted since, or are stored on other nodes.
+    Its `memories` are in the order of its text. `missing` further ones were deleted since, or are
+    stored on other nodes.
     """
 
     position: int
@@ -235,11 +241,25 @@ class ReceivedContext(Result):
     missing: int
 
 
+class SessionEdit(Result):
+    """The turn at `position` was edited or generated again, and has `replaced` this many turns."""
+
+    position: int
+    replaced: int
+
+
+class ForgottenSession(Count):
+    """The number of deleted memories. If the session is `held`, a legal hold keeps others."""
+
+    held: Omittable[bool] = UNSET
+
+
 class Transcript(SessionInfo, kw_only=True):
     """A session with a page of its turns, and the contexts that their prompts received."""
 
     turns: list[MemoryInfo]
     contexts: list[ReceivedContext]
+    edits: list[SessionEdit]
     has_more: bool
     limit: UsedLimit = UNSET
 
@@ -407,42 +427,64 @@ async def get_session(call: Call, given: SessionQuery) -> Transcript:
     session = await services.sessions.get(session_key(agent, given.session))
     viewer = services.agents.viewer(agent)
     now = services.index.now()
-    turns, contexts, rows = await services.db.read(_transcript, session, given, viewer, now)
+    found = await services.db.read(_transcript, session, given, viewer, now)
     info = await _info(call, session)
     return Transcript(
         **structs.asdict(info),
-        turns=[memory_info(services, turn) for turn in turns[: given.limit]],
-        contexts=[_received(each, rows) for each in contexts],
-        has_more=len(turns) > given.limit,
+        turns=[memory_info(services, turn) for turn in found.turns[: given.limit]],
+        contexts=[_received(call, session, each, found.rows) for each in found.contexts],
+        edits=[SessionEdit(*each) for each in found.edits.items()],
+        has_more=len(found.turns) > given.limit,
         limit=given.limit,
     )
 
 
 @operation(Permission.FORGET, Route("POST", "/api/sessions/forget"), rate="forget", reach="within")
-async def forget_session(call: Call, given: SessionName) -> Count:
+async def forget_session(call: Call, given: SessionName) -> ForgottenSession:
     """Forget a session with its turns and summary, here and at every peer."""
     agent = call.agent(given.agent_id)
     key = session_key(agent, given.session)
     await call.services.spool.catch_up()
     count = await call.services.sessions.forget(agent, key, call.credential.actor)
     await call.services.local.outwait_clock()
-    return Count(count)
+    is_held = await call.services.db.read(sessions.is_held, key)
+    return ForgottenSession(count, held=is_held or UNSET)
+
+
+class _TranscriptRows(NamedTuple):
+    turns: list[Memory]
+    contexts: list[LoggedContext]
+    edits: dict[int, int]
+    rows: dict[MemoryId, Memory]
+    """The memories of the contexts."""
 
 
 async def _transcript(
     tx: Tx, session: Session, given: SessionQuery, viewer: Viewer, now: datetime
-) -> tuple[list[Memory], list[LoggedContext], dict[MemoryId, Memory]]:
+) -> _TranscriptRows:
     turns = await sessions.turns(tx, session, now, given.limit + 1, given.position)
     last = (turns[-1].position or 0) - 1 if len(turns) > given.limit else LAST_POSITION
     contexts = await sessions.contexts(tx, session.id, given.position, last, MAX_CONTEXTS)
     ids = {memory_id for each in contexts for memory_id in each.ids}
     rows = await memory_lists.visible_by_ids(tx, list(ids), viewer, now, superseded=True)
-    return turns, contexts, {row.id: row for row in rows}
+    edits = await sessions.edits(tx, session, given.position, last)
+    return _TranscriptRows(turns, contexts, edits, {row.id: row for row in rows})
 
 
-def _received(context: LoggedContext, rows: dict[MemoryId, Memory]) -> ReceivedContext:
+def _received(
+    call: Call, session: Session, context: LoggedContext, rows: dict[MemoryId, Memory]
+) -> ReceivedContext:
+    def memory(section: str, row: Memory) -> ReceivedMemory:
+        said_at = iso_time(row.created_at)
+        found = ReceivedMemory(section, id_text(row.id), row.content, row.who, said_at)
+        if row.agent_id != session.agent_id:
+            label, name, node = call.services.agents.names(row.agent_id)
+            found.agent = name or label
+            found.node = node or UNSET
+        return found
+
     shown = [
-        ReceivedMemory(section, id_text(row.id), row.content, row.who, iso_time(row.created_at))
+        memory(section, row)
         for memory_id, section in zip(context.ids, context.sections, strict=True)
         if section is not None and (row := rows.get(memory_id)) is not None
     ]

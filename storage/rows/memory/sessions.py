@@ -300,10 +300,22 @@ async def rewind(tx: Tx, key: SessionKey, position: int) -> list[MemoryId]:
     The caller supersedes those. Until it has, they still count as the session's turns. Deleted
     turns there now count as deleted by the caller, so that no recovery brings them back.
     """
+    await tx.execute(SQL.rewind_contexts, **_named(key), position=position)
     await tx.execute(SQL.rewind, **_named(key), position=position)
     rows = await tx.fetch(SQL.release_turns, **_named(key), position=position)
     await memories.set_cause(tx, [row["id"] for row in rows if row["is_deleted"]], Cause.CALLER)
     return [row["id"] for row in rows if row["is_current"]]
+
+
+async def edits(tx: Tx, key: SessionKey, first: int, last: int) -> dict[int, int]:
+    """For each edit from position `first` to `last`, the number of turns that it has replaced."""
+    rows = await tx.fetch(SQL.edits, **_named(key), first=first, last=last)
+    return {row[0]: row[1] for row in rows}
+
+
+async def is_held(tx: Tx, key: SessionKey) -> bool:
+    """Whether a legal hold covers a session or one of its memories."""
+    return bool(await tx.fetchval(SQL.is_held, **_named(key)))
 
 
 async def fingerprints(tx: Tx, key: SessionKey, unread: range, now: datetime) -> list[Fingerprint]:

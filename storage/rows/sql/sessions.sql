@@ -91,6 +91,25 @@ WHERE agent_id = :agent_id AND key = :key
   AND (user_id = :user_id::text OR (user_id IS NULL AND :user_id::text IS NULL))
   AND project_id IS NOT DISTINCT FROM :project_id::bytea;
 
+-- name: rewind_contexts
+-- Before `rewind`: the contexts since the last turn were built for the new turn at a position, and move there.
+-- Those of the turns that it replaces move to -1, where no transcript shows them.
+UPDATE session_contexts c SET position = CASE WHEN c.position >= s.next_position THEN :position::integer ELSE -1 END
+FROM sessions s
+WHERE c.session_id = s.id AND c.position >= :position::integer AND s.agent_id = :agent_id AND s.key = :key
+  AND (s.user_id = :user_id::text OR (s.user_id IS NULL AND :user_id::text IS NULL))
+  AND s.project_id IS NOT DISTINCT FROM :project_id::bytea;
+
+-- name: edits
+-- The positions in a range at which a turn has taken the place of others, with their number.
+SELECT new.position, count(*) FROM memories m JOIN memories new ON new.id = m.superseded_by
+WHERE m.sequence = :key AND m.position >= :first::integer AND m.agent_id = :agent_id
+  AND m.project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
+  AND m.source_id LIKE 'abandoned:%' AND m.deleted_at IS NULL
+  AND new.position BETWEEN :first::integer AND :last::integer
+  AND new.sequence = m.sequence AND new.superseded_by IS NULL AND new.deleted_at IS NULL
+GROUP BY new.position ORDER BY new.position;
+
 -- name: release_turns
 -- Free the source ids of the turns from a position on. A turn is abandoned once it is also superseded or deleted.
 UPDATE memories m SET source_id = 'abandoned:' || encode(m.id, 'hex')
@@ -253,6 +272,10 @@ GROUP BY n.entity_id ORDER BY count(*) DESC, max(m.position) DESC, n.entity_id L
 -- name: delete
 -- Delete sessions with the record of their contexts, except under a legal hold.
 DELETE FROM sessions s WHERE id = ANY (:ids::bytea[]) AND NOT session_is_held(s.agent_id, s.project_id, s.user_id, s.key);
+
+-- name: is_held
+-- Whether a legal hold covers a session or one of its memories.
+SELECT session_is_held(:agent_id, :project_id, :user_id, :key);
 
 -- name: delete_of_agent
 -- Delete the sessions of an agent.

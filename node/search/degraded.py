@@ -20,6 +20,8 @@ CONFLICTS_UNCHECKED: Final = "conflicts: not checked"
 OUTDATED_UNCHECKED: Final = "outdated facts: not checked"
 """The database did not say in time whether the knowledge graph has ended facts of the hits."""
 MESH_PARTIAL: Final = "mesh: partial"
+USERS_NOT_ASKED: Final = "mesh: users not searched"
+"""The recall was for all users, and other nodes answer for one user at most."""
 
 _SENTENCES: Final = {
     CATCHING_UP: (
@@ -36,6 +38,10 @@ _SENTENCES: Final = {
         "what to do"
     ),
     MESH_PARTIAL: "incomplete: answers of other nodes are missing",
+    USERS_NOT_ASKED: (
+        "incomplete: other nodes are asked for the memories of one user at most; name the user to "
+        "search their memories there"
+    ),
 }
 
 

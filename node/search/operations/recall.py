@@ -37,7 +37,7 @@ from node.api.operation import Call, count_call, operation
 from node.api.route import Route
 from node.search import recall as local
 from node.search.conflicts import with_conflicts
-from node.search.degraded import NOT_ASKED, WENT_BACK
+from node.search.degraded import NOT_ASKED, USERS_NOT_ASKED, WENT_BACK
 from node.search.mesh.default_reach import default_reach, may_miss_shared
 from node.search.mesh.recall import recall_mesh
 from node.search.neighbours import with_neighbours
@@ -259,6 +259,8 @@ async def recall_within_reach(call: Call, given: RecallInput, query: RecallQuery
         found = await recall_mesh(
             context, call.services.mesh, query, auto=reach == "auto", by_default=reach == "project"
         )
+        if agent.users.all_users and found.mesh is not None and found.mesh.members:
+            found = replace(found, degraded=(*found.degraded, USERS_NOT_ASKED))
     if context.graph_owners and not given.fast:
         found = await with_verdicts(context, query, found)
     if given.around:

@@ -298,6 +298,7 @@ async def _privacy(ask: Tour) -> None:
     await ask("POST /api/memory/remember", content="I like pears", user_id="u-2", agent_id="ann")
     await ask("GET /api/users", agent_id="ann", limit=1)
     await ask("GET /api/totals", **user)
+    await ask("GET /api/speakers", who="USER", **user)
     await ask("POST /api/users/find", contains="u-")
     for verb in ("restrict", "unrestrict", "export", "records", "collect", "copy", "forget-graph"):
         await ask(f"POST /api/users/{verb}", **user)

@@ -197,7 +197,12 @@ def agent_info(call: Call, agent: AgentProfile) -> AgentInfo:
     )
 
 
-@operation((Permission.RECALL, Permission.ERASE), Route("GET", "/api/agents"), reach="within")
+@operation(
+    (Permission.RECALL, Permission.ERASE),
+    Route("GET", "/api/agents"),
+    reach="within",
+    same_for_all_users=True,
+)
 async def list_agents(call: Call, given: Nothing) -> AgentList:
     """List the agents of this node that the caller may access."""
     bound = call.credential.bound

@@ -1,4 +1,4 @@
-"""What an agent has stored: its end users, and the numbers of its memories and sessions."""
+"""What an agent has stored: its end users and speakers, and how many memories and sessions."""
 
 from __future__ import annotations
 
@@ -14,10 +14,12 @@ from node.access.tokens import Permission
 from node.api.inputs import (
     CURSOR,
     EARLIEST,
+    MAX_VALUES,
     AllUsers,
     IncludeGeneral,
     Input,
     Name,
+    Names,
     SearchText,
     User,
     clamped,
@@ -29,6 +31,7 @@ from node.api.operation import Call, operation
 from node.api.results import CursorPage, Result, Time, UsedLimit
 from node.api.route import Route
 from node.validation import expected
+from storage.content import normal_label
 from storage.model import iso_time
 from storage.rows.memory import overview
 from storage.rows.memory.overview import UserPlace
@@ -75,6 +78,19 @@ class TotalsQuery(Input):
     user_id: User = None
     include_general: IncludeGeneral = True
     all_users: AllUsers = False
+
+
+@dataclass(slots=True, kw_only=True)
+class SpeakersQuery(TotalsQuery):
+    """Names of speakers in any letter case, and whose memories are searched for them."""
+
+    who: Names = ()
+
+
+class Speakers(Result):
+    """Speakers as they are stored."""
+
+    speakers: list[str]
 
 
 class UserInfo(Result):
@@ -141,3 +157,13 @@ async def totals(call: Call, given: TotalsQuery) -> Totals:
     viewer = services.agents.viewer(call.viewer(given.agent_id))
     found = await services.db.read(overview.totals, viewer, services.index.now())
     return Totals(found.memories, found.sessions, iso_time(found.active_at))
+
+
+@operation(Permission.RECALL, Route("GET", "/api/speakers"), rate="recall", reach="within")
+async def find_speakers(call: Call, given: SpeakersQuery) -> Speakers:
+    """The stored spellings of speakers' names, for the filter `who`, which compares exactly."""
+    services = call.services
+    viewer = services.agents.viewer(call.viewer(given.agent_id))
+    names = [normal_label(name, "who") for name in given.who]
+    now = services.index.now()
+    return Speakers(await services.db.read(overview.speakers, viewer, now, names, MAX_VALUES))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 from typing import NamedTuple
 
@@ -44,6 +45,15 @@ async def totals(tx: Tx, viewer: Viewer, now: datetime) -> Counts:
     await tx.execute(memories.SQL.plan_for_values)
     (row,) = await tx.fetch(SQL.totals, **viewer_arguments(viewer, now, superseded=False))
     return Counts(*row)
+
+
+async def speakers(
+    tx: Tx, viewer: Viewer, now: datetime, names: Sequence[str], limit: int
+) -> list[str]:
+    """The stored spellings of these speakers, also in memories that have been superseded."""
+    await tx.execute(memories.SQL.plan_for_values)
+    arguments = viewer_arguments(viewer, now, superseded=True)
+    return [row[0] for row in await tx.fetch(SQL.speakers, names=names, limit=limit, **arguments)]
 
 
 async def users(

@@ -8,10 +8,20 @@ FROM (SELECT count(*) AS n, max(m.created_at) AS at FROM live_rows m
       WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                            :all_users, :now, :with_superseded)
         AND m.kind = 'cell') m,
-     (SELECT count(*) AS n, max(active_at) AS at FROM sessions
+     (SELECT count(*) AS n, max(active_at) AS at FROM sessions s
       WHERE agent_id = :viewer AND project_id IS NOT DISTINCT FROM :project
         AND CASE WHEN :all_users THEN :general OR user_id IS NOT NULL
-                 ELSE coalesce(user_id, '') = coalesce(:user_id, '') END) s;
+                 ELSE coalesce(user_id, '') = coalesce(:user_id, '') END AND {is_listed_session}) s;
+
+-- name: speakers
+-- The speakers of the viewer's memories that have one of these names, in any letter case.
+SELECT DISTINCT m.who FROM live_rows m
+WHERE m.who IS NOT NULL
+  AND lower(upper(m.who COLLATE unicode_case)) IN (
+      SELECT lower(upper(name COLLATE unicode_case)) FROM unnest(:names::text[]) AS name)
+  AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                     :all_users, :now, :with_superseded)
+ORDER BY m.who LIMIT :limit;
 
 -- name: users
 -- A page of the users who have a visible memory or a session, the most recently active first, after
@@ -30,8 +40,9 @@ WITH RECURSIVE known (user_id) AS (
                              :all_users, :now, :with_superseded)
         ORDER BY m.created_at DESC LIMIT 1) newest
     UNION ALL
-    SELECT user_id, max(active_at), count(*) FROM sessions
-    WHERE agent_id = :viewer AND project_id IS NOT DISTINCT FROM :project AND user_id IS NOT NULL GROUP BY user_id
+    SELECT user_id, max(active_at), count(*) FROM sessions s
+    WHERE agent_id = :viewer AND project_id IS NOT DISTINCT FROM :project AND user_id IS NOT NULL AND {is_listed_session}
+    GROUP BY user_id
 ), users AS (
     SELECT user_id, user_digest(user_id) AS digest, max(at) AS active_at, sum(sessions)::bigint AS sessions FROM events
     WHERE strpos(lower(upper(user_id COLLATE unicode_case)), lower(upper(:contains::text COLLATE unicode_case))) > 0

@@ -59,6 +59,7 @@ append_turns          yes   403     yes      403      yes   yes     403    401  
 end_session           yes   403     yes      403      yes   yes     403    401     401     401
 list_sessions         yes   403     yes      yes      yes   yes     403    401     401     401
 list_users            yes   yes     403      403      403   403     yes    401     401     401
+find_speakers         yes   403     yes      yes      yes   yes     403    401     401     401
 totals                yes   403     yes      yes      yes   yes     403    401     401     401
 get_session           yes   403     yes      yes      yes   yes     403    401     401     401
 forget_session        yes   403     yes      403      yes   yes     403    401     401     401

@@ -289,6 +289,7 @@ TELLING_NOTHING: Final = {
     "POST /api/restrictions", "GET /api/restrictions", "POST /api/restrictions/lift",
     "POST /api/erasures/user", "POST /api/users/report", "POST /api/users/hold",
     "POST /api/users/forget-graph",
+    "GET /api/speakers",
     "GET /api/users", "GET /api/totals", "POST /api/users/restrict", "POST /api/users/unrestrict",
     "POST /api/holds", "GET /api/holds", "DELETE /api/holds/{id}",
     "GET /api/restrictions/placed", "DELETE /api/restrictions/{id}", "POST /api/users/orders",

@@ -36,7 +36,6 @@ __all__ = ["edge", "port", "served"]
 pytestmark = pytest.mark.postgres
 
 WITHOUT_USERS: Final = {
-    "list_agents": "names agents only",
     "list_projects": "names projects only",
     "retire_agent": "ends an agent for all of its users",
     "list_users": "is only for those who see all users",
@@ -46,6 +45,7 @@ SHOW_NOTHING: Final = frozenset(
     {
         *("get_agent", "agent_identity"),  # the same for all users
         *("totals", "graph_totals", "refresh_items"),  # numbers
+        "find_speakers",  # only names that the caller gave; tested in `test_user_list.py`
         "entity_health",  # empty until contexts were compared with prompts
         "map_memories",  # computed by a subprocess; tested in `test_users.py`
     }

@@ -106,3 +106,23 @@ async def test_the_command_lists_users_page_by_page(node: Edge, served: Edge) ->
     assert "1 of 5 users" in (await run(served, *command, "--cursor", first.split()[-1])).output
     found = (await run(served, *command, "ANN")).output
     assert found.strip().splitlines()[-1].split()[:3] == ["ann", "2", "0"]
+
+
+async def test_an_emptied_session_is_neither_listed_nor_counted(node: Edge) -> None:
+    whose = {"agent_id": "support", "user_id": "cy"}
+    turns = await append(node, "chat", "Hello", "Welcome", **whose)
+    await remember(node, "cy", "Cy likes tea")
+    await ok(node, "/api/memory/forget", whose | {"ids": turns["ids"]})
+    assert (await read(node, "/api/sessions", **whose))["sessions"] == []
+    assert (await read(node, "/api/totals", **whose))["sessions"] == 0
+    assert await listed(node) == [("cy", 1, 0)]
+
+
+async def test_speakers_are_found_in_any_case_among_what_the_caller_reads(node: Edge) -> None:
+    for user, who in (("ann", "McDonald"), ("ann", "Zoë"), ("ann", "Bo"), ("cy", "MCDONALD")):
+        said = {"agent_id": "support", "user_id": user, "who": who, "content": f"{who} likes tea"}
+        await ok(node, "/api/memory/remember", said)
+    found = await read(node, "/api/speakers", user_id="ann", who="mcdonald, ZOË")
+    assert found["speakers"] == ["McDonald", "Zoë"]
+    found = await read(node, "/api/speakers", all_users=True, who="mcdonald")
+    assert {*found["speakers"]} == {"McDonald", "MCDONALD"}

@@ -40,10 +40,13 @@ function Reasons({ id, mesh }) {
     ]} />`}<//>`;
 }
 
+const isUnknown = ({ home, holders, deliveries, receivedFrom }) => !home && ![holders, deliveries, receivedFrom].flat().length;
+
 export function Copies({ id, me }) {
   const { data: mesh } = useMesh();
   const found = useAnswer(() => get(`/api/memory/${encodeURIComponent(id)}/copies`), [id]);
-  return html`<${Answer} of=${found}>${({ holders, deliveries, hasMore, ...origin }) => html`
+  return html`<${Answer} of=${found}>${({ holders, deliveries, hasMore, ...origin }) => isUnknown(found.data) ? html`<p class="quiet">${C.unknown}</p>` : html`
+    ${!origin.home && html`<p class="quiet">${C.notStored}</p>`}
     <${MeshDrawing} mesh=${mesh} title=${C.path} marks=${marksOf({ holders, ...origin }, mesh?.own.node_id)} />
     ${origin.home && may(me, "admin") && html`<${Reasons} id=${id} mesh=${mesh} />`}
     <h3>${C.holders}</h3>

@@ -1,6 +1,7 @@
 /** The frame of the page: login, navigation and the view that the address names. */
 import { html, render, useEffect, useRef, useState } from "./vendor/preact.js";
 import { ENDED, get, keepKey, keptKey, takeKey } from "./api.js";
+import { Notice } from "./notice.js";
 import { Answer, Fault, failed, isWhole, may, mayReadRegister } from "./parts.js";
 import { Selector, dropUser, mayListUsers, useScope } from "./scope.js";
 import { T } from "./texts.js";
@@ -10,7 +11,7 @@ const diagnoses = (me) => may(me, "diagnostics") && isWhole(me);
 
 /** Views by name, each with the test of whether a key may see it. */
 const VIEWS = {
-  now: (me) => reads(me) || diagnoses(me),
+  now: (me) => !me.claims?.user_id && (reads(me) || diagnoses(me)), // a user begins on their own page
   users: (me) => reads(me) && mayListUsers(me),
   user: reads,
   memories: reads,
@@ -27,7 +28,7 @@ const VIEWS = {
 /** Those about the node, to which the choice of agent and user does not apply. */
 const OF_NODE = ["mesh", "erasures", "requests", "holds"];
 
-/** The view and its parameters in the address: `#/recall?agent=ann`. */
+/** The view and its parameters in the address: `#/graph?agent=ann`. */
 function place() {
   const [name, query] = location.hash.replace(/^#\//, "").split("?");
   return { name: name in VIEWS ? name : "", query: new URLSearchParams(query) };
@@ -84,7 +85,7 @@ function View({ name, query, me, scope }) {
   }, [name]);
   if (loaded.name !== name) return html`<p class="quiet" role="status">${T.loading}</p>`;
   const key = JSON.stringify([name, scope.agent, scope.user]); // a view starts anew for each of them
-  return html`<${loaded.Shown} key=${key} query=${query} me=${me} scope=${scope} />`;
+  return html`<${Notice} key=${`notice ${key}`} /><${loaded.Shown} key=${key} query=${query} me=${me} scope=${scope} />`;
 }
 
 /** The navigation, the selector and the view, for a key that may see the views `open`. */
@@ -98,7 +99,7 @@ function Frame({ me, open, leave }) {
   const scope = useScope(me, here.query);
   const name = open.includes(here.name) ? here.name : open[0];
   const linkTo = (view) => `#/${view}${scope.agent && !OF_NODE.includes(view) ? `?${new URLSearchParams({ agent: scope.agent })}` : ""}`;
-  const current = name === "user" ? "users" : name;
+  const current = name === "user" && !me.claims?.user_id ? "users" : name;
   const view = html`<${View} name=${name} query=${here.query} me=${me} scope=${scope} />`;
   const scoped = () =>
     scope.agent
@@ -112,7 +113,7 @@ function Frame({ me, open, leave }) {
     <header>
       <strong>mnemesh</strong>
       <nav aria-label=${T.navigation}>
-        ${open.filter((each) => each !== "user").map(
+        ${open.filter((each) => each !== "user" || me.claims?.user_id).map(
           (each) => html`<a href=${linkTo(each)} aria-current=${each === current ? "page" : undefined}>${T.views[each]}</a>`,
         )}
       </nav>

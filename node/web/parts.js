@@ -4,8 +4,8 @@ import { T } from "./texts.js";
 
 export const may = (me, permission) => me.effectiveAccess.permissions.includes(permission);
 
-/** Whether the key is for the whole node, not for one agent or project. */
-export const isWhole = (me) => !me.claims || me.claims.scope === "all";
+/** Whether the key is for the whole node, not for one agent, project or user. */
+export const isWhole = (me) => !me.claims || (me.claims.scope === "all" && !me.claims.user_id);
 
 /** Whether the key may read the requests, holds and restrictions, which are kept for the whole node. */
 export const mayReadRegister = (me) => isWhole(me) && (may(me, "erase") || may(me, "audit"));
@@ -67,14 +67,15 @@ export function Answer({ of, children }) {
 /**
  * Each of `columns` has a heading, a function from a row to what its cell shows, and optionally a
  * class: `main` for the long text, `lead`, `number` or `action`. Columns that are false are left out.
+ * `keyOf` identifies a row, whose cells then keep their state and the focus when the rows move.
  */
-export function Table({ name, columns, rows, none }) {
+export function Table({ name, columns, rows, none, keyOf }) {
   if (!rows.length) return html`<p class="quiet"><${Marked} text=${none} /></p>`;
   const shown = columns.filter(Boolean);
   return html`<div class="wide" tabindex="0" role="region" aria-label=${name}>
     <table>
       <thead><tr>${shown.map(([head, , kind]) => html`<th scope="col" class=${kind}><span>${head}</span></th>`)}</tr></thead>
-      <tbody>${rows.map((row) => html`<tr>${shown.map(([head, cell, kind]) => html`<td class=${kind} data-head=${head}>${cell(row)}</td>`)}</tr>`)}</tbody>
+      <tbody>${rows.map((row) => html`<tr key=${keyOf?.(row)}>${shown.map(([head, cell, kind]) => html`<td class=${kind} data-head=${head}>${cell(row)}</td>`)}</tr>`)}</tbody>
     </table>
   </div>`;
 }
@@ -145,6 +146,29 @@ export const today = () => localTime().slice(0, 10);
 
 /** A date before today; otherwise nothing, for which the node takes the present. */
 export const earlierDay = (day) => (day && day < today() ? day : undefined);
+
+/** The days that a date field takes. Without a limit, a browser takes years of six digits. */
+export const ANY_DAY = { min: "1000-01-01", max: "8999-12-31" };
+
+const DAY_BOUNDS = { since: "T00:00", until: "T23:59:59.999", as_of: "T23:59:59.999" };
+
+export const isDayFilter = (name) => Object.hasOwn(DAY_BOUNDS, name);
+
+/** The filled fields of a form. A filter by day becomes the local time that it stands for. */
+export const filtersOf = (form) =>
+  Object.fromEntries(
+    [...new FormData(form)]
+      .filter(([, value]) => value.trim())
+      .map(([name, value]) => [name, isDayFilter(name) ? new Date(value + DAY_BOUNDS[name]).toISOString() : value]),
+  );
+
+/** What the node says is missing from an answer; `of` is its list `degraded`. */
+export function Gaps({ of }) {
+  const failed = of.filter((name) => !Object.hasOwn(T.gaps, name));
+  const sentences = [...new Set(of)].filter((name) => !failed.includes(name)).map((name) => T.gaps[name]);
+  if (failed.length) sentences.push(T.searchesFailed(failed));
+  return sentences.map((text) => html`<p class="fault" role="status"><${Marked} text=${text} /></p>`);
+}
 
 export const number = (value) => new Intl.NumberFormat("en").format(value);
 export const short = (id) => id.slice(0, 8);

@@ -12,9 +12,10 @@ import { T } from "./texts.js";
 const STORED = "mnemesh.user";
 const COMPARED = 12; // agents among which the most recently active one is looked for
 const SUGGESTED = 10;
+const MAX_SPEAKERS = 64; // in a filter
 const PAUSE_MS = 200;
 /** Parameters of the address that mean nothing for another agent or user. */
-const OWNED = ["session", "entity"];
+const OWNED = ["session", "opened", "entity"];
 
 export const mayListUsers = (me) => !me.claims?.user_id && (may(me, "all_users") || may(me, "erase"));
 
@@ -65,6 +66,14 @@ export function useScope(me, query) {
       go("user", { agent });
     },
   };
+}
+
+/** The filters with every stored spelling of their speakers, since the node compares those exactly. */
+export async function withSpellings(filters, whose) {
+  if (!filters.who) return filters;
+  const { speakers } = await get("/api/speakers", { ...whose, who: filters.who });
+  const typed = filters.who.split(",").map((name) => name.trim()).filter(Boolean); // other nodes may have these
+  return { ...filters, who: JSON.stringify([...new Set([...typed, ...speakers])].slice(0, MAX_SPEAKERS)) };
 }
 
 /** A user's id, which leads to their page. */

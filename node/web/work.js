@@ -1,5 +1,6 @@
 /** Work that a button or form starts: it runs once for each decision, and shows its progress and its end. */
 import { html, useEffect, useRef, useState } from "./vendor/preact.js";
+import { tell } from "./notice.js";
 import { Fault, Marked } from "./parts.js";
 import { T } from "./texts.js";
 
@@ -43,6 +44,7 @@ export function useWork() {
   const run = async (work) => {
     if (isRunning.current || (lastClick && isRepetition)) return;
     isRunning.current = true;
+    tell(null);
     change({ busy: true });
     try {
       change({ said: await work((progress) => change({ busy: true, progress })) });

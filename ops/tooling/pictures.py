@@ -32,11 +32,12 @@ TEXTS: Final = 1_200
 BATCH: Final = 200
 VIEWS: Final = {
     "now": f"#/now?agent={SUPPORT}",
-    "recall": f"#/recall?agent={AGENT}&q=how+do+I+read+a+compressed+archive",
+    "recall": f"#/recall?agent={AGENT}",
     "graph": f"#/graph?agent={AGENT}",
     "map": f"#/map?agent={AGENT}",
     "mesh": "#/mesh",
 }
+QUESTION: Final = "how do I read a compressed archive"
 SETTLE_S: Final = {"now": 16.0}
 """Seconds until a view has drawn; rates need three samples."""
 
@@ -101,6 +102,9 @@ def take(nodes: Sequence[Node]) -> None:
             if name in ("graph", "map"):
                 page.get_by_role("heading", level=1, name=name).wait_for()
                 page.wait_for_selector(".drawing canvas")
+            if name == "recall":
+                page.get_by_label("Question").fill(QUESTION)
+                page.keyboard.press("Enter")
             until = time.monotonic() + SETTLE_S.get(name, 2.0)
             while time.monotonic() < until:
                 home.api.recall(AGENT, f"archive {time.monotonic():.0f}")

@@ -140,6 +140,19 @@ def find(page: Page, text: str, user: str) -> Locator:
     return page.get_by_role("article", name=user, exact=True)
 
 
+def recall(page: Page, question: str, reach: str = "local") -> None:
+    """Ask a question in the view Recall."""
+    page.get_by_label("Question").fill(question)
+    page.get_by_role("combobox", name="Ask").select_option(reach)
+    page.get_by_role("button", name="Recall").click()
+
+
+def click_anew(button: Locator) -> None:
+    """Click a button after a click elsewhere, so that the page takes it for a new decision."""
+    button.page.get_by_role("banner").get_by_text("mnemesh").click()
+    button.click()
+
+
 def confirm(form: Locator, user: str, ticket: str) -> None:
     form.get_by_label("Ticket").fill(ticket)
     form.get_by_label("Type the user's ID").fill(user)

@@ -2,7 +2,7 @@
 import { html, useState } from "../vendor/preact.js";
 import { post } from "../api.js";
 import { useMemory } from "../memory.js";
-import { Answer, Table, When, localTime, useAnswer } from "../parts.js";
+import { Answer, Gaps, Table, When, localTime, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
 
 const C = T.context;
@@ -25,13 +25,13 @@ export function TryPrompt({ scope, me, changed }) {
     </form>
     ${!asked && html`<p class="quiet">${C.start}</p>`}
     ${asked && html`<${Answer} of=${found}>${(context) => html`
-      ${context.degraded.length > 0 && html`<p class="fault">${C.degraded(context.degraded)}</p>`}
+      <${Gaps} of=${context.degraded} />
       ${context.text
         ? html`<p class="quiet">${C.size(context.tokens, asked.max_tokens)} ${context.omitted > 0 && C.omitted(context.omitted)}</p>
           <pre class="text context">${context.text}</pre>
           <h2>${C.parts}</h2>
           <${Table} name=${C.parts} rows=${context.parts} none="" columns=${[
-            [T.sessions.memory, (row) => html`<div class="text clipped">${row.content}</div>`, "main"],
+            [T.sessions.memory, (row) => html`<div class="text clipped">${row.label && `${row.label}: `}${row.content}</div>`, "main"],
             [T.sessions.section, (row) => row.section],
             [T.sessions.said, (row) => html`<${When} at=${row.created_at} />`],
             [T.memories.more, (row) => row.id && !row.node && html`<button class="link" onClick=${() => open(row)}>${T.recall.details}</button>`, "action"],

@@ -1,9 +1,11 @@
 /** The knowledge graph of an agent as a drawing and as a list, its claims, and waiting proposals. */
-import { html, useEffect, useMemo, useState } from "../vendor/preact.js";
+import { html, useEffect, useMemo, useRef, useState } from "../vendor/preact.js";
 import { get, post, remove } from "../api.js";
 import { Drawing, Legend, palette } from "../drawing.js";
-import { Answer, Choice, Fault, Marked, Table, When, go, may, useAnswer } from "../parts.js";
+import { Answer, Choice, Marked, When, failed, go, may, moveTo, useAnswer } from "../parts.js";
+import { Proposals, useProposals } from "../proposals.js";
 import { T } from "../texts.js";
+import { Action } from "../work.js";
 
 const LISTED = 300;
 const FEW = 150; // entities that are drawn unless all are wanted
@@ -70,14 +72,12 @@ function Versions({ path }) {
 }
 
 function Pin({ entity, owner, changed }) {
-  const [fault, fail] = useState(null);
-  const toggle = () => {
-    fail(null);
+  const toggle = async () => {
     const send = entity.pinned ? remove : post;
-    send(`/api/knowledge/entities/${entity.id}/pin`, owner).then(changed, fail);
+    await send(`/api/knowledge/entities/${entity.id}/pin`, owner);
+    await changed();
   };
-  return html`<button class="plain" onClick=${toggle}>${entity.pinned ? T.graph.unpin : T.graph.pin}</button>
-    ${fault && html`<${Fault} fault=${fault} />`}`;
+  return html`<${Action} kind="plain" act=${toggle}>${entity.pinned ? T.graph.unpin : T.graph.pin}<//>`;
 }
 
 /** The claims and links of one entity, which can be in the graph of another agent. */
@@ -94,6 +94,11 @@ function Entity({ id, scope: { agent, owner }, me, network, choose, changed }) {
       }).catch((fault) => (fault.status === 404 ? { entities: [] } : Promise.reject(fault))),
     [id, agent],
   );
+  const shownNetwork = useRef(network);
+  useEffect(() => {
+    if (network !== shownNetwork.current) known.reload(); // the graph was changed
+    shownNetwork.current = network;
+  }, [network]);
   const near = links.filter(([source, target]) => source === place || target === place);
   const end = (other) =>
     other === place
@@ -126,49 +131,6 @@ function Entity({ id, scope: { agent, owner }, me, network, choose, changed }) {
   </section>`;
 }
 
-/** The fields of an operation with their names: `force` alone changes what it does. */
-const told = (payload) =>
-  Object.entries(payload)
-    .filter(([, value]) => value !== null)
-    .map(([name, value]) => `${name.replaceAll("_", " ")}: ${typeof value === "object" ? JSON.stringify(value) : value}`)
-    .join(", ");
-
-/** Operations that somebody must decide about; buttons for those who may. */
-function Proposals({ owner, me, decided }) {
-  const found = useAnswer(
-    () => get("/api/ontology/proposals", { ...owner, status: "pending" }),
-    [],
-  );
-  const [fault, fail] = useState(null);
-  const decide = async (id, decision) => {
-    try {
-      await post(`/api/ontology/proposals/${id}/${decision}`, owner);
-      fail(null);
-      decided();
-    } catch (error) {
-      fail(error);
-    }
-    found.reload();
-  };
-  const columns = [
-    [T.graph.operation, (each) => each.operation.replaceAll("_", " ")],
-    [T.graph.content, (each) => html`<div class="text">${told(each.payload)}</div>`, "main"],
-    [T.graph.why, (each) => each.reason || each.rationale],
-  ];
-  if (may(me, "modify")) {
-    columns.push([
-      T.graph.decision,
-      (each) => html`<div class="buttons"><button onClick=${() => decide(each.id, "apply")}>${T.graph.apply}</button>
-        <button class="plain" onClick=${() => decide(each.id, "reject")}>${T.graph.reject}</button></div>`,
-      "action",
-    ]);
-  }
-  if (!found.data?.items.length) return null;
-  return html`<h2>${T.graph.proposals}</h2>
-    ${fault && html`<${Fault} fault=${fault} />`}
-    <${Table} name=${T.graph.proposals} rows=${found.data.items} none="" columns=${columns} />`;
-}
-
 function Graph({ network, scope, me, chosen, all, changed }) {
   const [wanted, find] = useState("");
   const { entities } = network;
@@ -197,13 +159,19 @@ function Graph({ network, scope, me, chosen, all, changed }) {
 export default function GraphView({ query, scope, me }) {
   const all = query.get("show") === "all";
   const found = useAnswer(() => get("/api/knowledge/network", scope.owner), []);
+  const proposals = useProposals(scope);
+  const waiting = proposals.found.data?.total;
+  const list = useRef();
   const count = found.data?.entities.length || 0;
-  return html`<div><h1>${T.graph.title}</h1>
+  return html`<div><div class="title"><h1>${T.graph.title}</h1>
+      ${waiting > 0 && html`<button class="link" onClick=${() => moveTo(list.current)}>${T.proposals.waiting(waiting)}</button>`}</div>
     ${scope.everybody && html`<p class="quiet">${T.scope.general}</p>`}
     ${count > FEW && html`<div class="row"><${Choice} label=${T.graph.show} value=${all ? "all" : ""}
       options=${[["", T.graph.most(FEW)], ["all", count < found.data.limit ? T.graph.all(count) : T.graph.most(count)]]}
       change=${(show) => go("graph", { agent: scope.agent, entity: query.get("entity"), show })} /></div>`}
     <${Answer} of=${found}>${(network) => html`
       <${Graph} network=${network} scope=${scope} chosen=${query.get("entity")} all=${all} me=${me} changed=${found.reload} />`}<//>
-    <${Proposals} owner=${scope.owner} me=${me} decided=${found.reload} /></div>`;
+    <section tabindex="-1" ref=${list}>
+      ${!failed(found) && html`<${Proposals} of=${proposals} scope=${scope} me=${me} changed=${found.reload} />`}
+    </section></div>`;
 }

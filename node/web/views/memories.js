@@ -2,14 +2,12 @@
 import { html, useState } from "../vendor/preact.js";
 import { get } from "../api.js";
 import { useMemory } from "../memory.js";
-import { Answer, Pager, Table, When, useAnswer, useCursors } from "../parts.js";
-import { UserLink } from "../scope.js";
+import { ANY_DAY, Answer, Pager, Table, When, filtersOf, useAnswer, useCursors } from "../parts.js";
+import { UserLink, withSpellings } from "../scope.js";
 import { T } from "../texts.js";
 
 const M = T.memories;
 const LIMIT = 50;
-/** The local times that the filters by day stand for. */
-const DAYS = { since: "T00:00", until: "T23:59:59.999" };
 
 /** Memories as a table, with a column for their users if it has those of several. */
 export function MemoryTable({ rows, scope, open, none }) {
@@ -28,14 +26,13 @@ export function MemoryList({ scope, me, changed }) {
   const [filters, filter] = useState({}); // not in the address, since a search can name a person
   const pages = useCursors(filters);
   const found = useAnswer(
-    () => get("/api/memories", { ...scope.listed, ...filters, limit: LIMIT, cursor: pages.cursor }),
+    async () => get("/api/memories", { ...scope.listed, ...(await withSpellings(filters, scope.listed)), limit: LIMIT, cursor: pages.cursor }),
     [filters, pages.cursor],
   );
   const [dialog, open] = useMemory(scope, me, found.reload, changed);
   const submit = (event) => {
     event.preventDefault();
-    const given = [...new FormData(event.target)].filter(([, value]) => value);
-    filter(Object.fromEntries(given.map(([name, value]) => [name, name in DAYS ? new Date(value + DAYS[name]).toISOString() : value])));
+    filter(filtersOf(event.target));
   };
   const speakers = new Set((found.data?.memories || []).map((row) => row.who).filter(Boolean));
   return html`<div>
@@ -43,7 +40,7 @@ export function MemoryList({ scope, me, changed }) {
       <label class="grow">${M.contains}<input name="contains" type="search" autocomplete="off" maxlength="256" /></label>
       <label>${M.who}<input name="who" list="speakers" autocomplete="off" size="12" /></label>
       <datalist id="speakers">${[...speakers].map((each) => html`<option value=${each} />`)}</datalist>
-      ${Object.keys(DAYS).map((name) => html`<label>${M[name]}<input name=${name} type="date" /></label>`)}
+      ${["since", "until"].map((name) => html`<label>${M[name]}<input name=${name} type="date" ...${ANY_DAY} /></label>`)}
       <button>${M.submit}</button>
     </form>
     <${Answer} of=${found}>${(page) => html`

@@ -136,7 +136,7 @@ function Problem({ of, names, isWarning }) {
 /** What waits for a person's decision, as pairs of a text and the address that shows it. */
 async function waiting(scope, me) {
   const [proposals, requests] = await Promise.all([
-    scope.agent && get("/api/ontology/proposals", { ...scope.owner, status: "pending", limit: 1 }),
+    scope.agent && get("/api/ontology/proposals", { ...scope.owner, all_users: scope.everybody, status: "pending", limit: 1 }),
     mayReadRegister(me) && get("/api/requests", { limit: 1 }),
   ]);
   return [

@@ -1,8 +1,9 @@
 /** Questions as an agent asks them, with the parts of each score and how the answer was found. */
-import { html, useLayoutEffect, useRef } from "../vendor/preact.js";
+import { html, useState } from "../vendor/preact.js";
 import { post } from "../api.js";
 import { useMemory } from "../memory.js";
-import { Answer, Table, When, go, localTime, short, useAnswer } from "../parts.js";
+import { ANY_DAY, Answer, Gaps, Table, When, filtersOf, isDayFilter, localTime, short, useAnswer } from "../parts.js";
+import { withSpellings } from "../scope.js";
 import { T } from "../texts.js";
 
 /** Signals with a colour of their own in `page.css`; they come first in the bar. */
@@ -10,27 +11,15 @@ const PARTS = ["meaning", "words", "neighbours", "graph"];
 const REACHES = ["local", "auto", "mesh"].map((reach) => [reach, T.recall[reach]]);
 const LIMIT = 20;
 const FILTERS = Object.keys(T.recall.filters);
-const FIELDS = ["q", "reach", "around", ...FILTERS];
-/** The local times that the filters by day stand for. */
-const DAYS = { since: "T00:00", until: "T23:59:59.999", as_of: "T23:59:59.999" };
 
-/** The filters in the address, as the API takes them. */
-const filtersOf = (query) =>
-  Object.fromEntries(
-    FILTERS.filter((name) => query.get(name)).map((name) => [
-      name,
-      name in DAYS ? new Date(query.get(name) + DAYS[name]).toISOString() : query.get(name),
-    ]),
-  );
-
-function Filters({ query }) {
-  return html`<details class="filters" open=${["around", ...FILTERS].some((name) => query.get(name))}>
+function Filters() {
+  return html`<details class="filters">
     <summary>${T.recall.more}</summary>
     <div>
       ${FILTERS.map((name) => html`<label>${T.recall.filters[name]}
-        <input name=${name} type=${name in DAYS ? "date" : "text"} defaultValue=${query.get(name) || ""} /></label>`)}
+        <input name=${name} ...${isDayFilter(name) ? { type: "date", ...ANY_DAY } : { type: "text" }} /></label>`)}
       <label>${T.recall.around}<select name="around">${["", "1", "2", "3"].map(
-        (count) => html`<option value=${count} defaultSelected=${count === query.get("around")}>${T.recall.sides(count)}</option>`,
+        (count) => html`<option value=${count}>${T.recall.sides(count)}</option>`,
       )}</select></label>
     </div>
     <small class="quiet">${T.recall.commas}</small>
@@ -69,21 +58,30 @@ function Hit({ hit, open }) {
       ${hit.home && hit.foreign && ` · ${T.recall.foreign} ${short(hit.home)}`}
       ${hit.unconfirmed && ` · ${T.recall.unconfirmed}`}
       ${hit.conflicts_with && ` · ${T.recall.conflict}`}
+      ${hit.outdated?.length > 0 && ` · ${T.recall.outdated(hit.outdated)}`}
+      ${hit.superseded_at && ` · ${T.recall.replaced}`}
       ${hit.verified === false && ` · ${T.recall.unverified}`}
       ${hit.tier !== "mesh" && html` <button class="link" onClick=${() => open(hit)}>${T.recall.details}</button>`}
     </p>
   </li>`;
 }
 
-function Found({ answer, open }) {
+/** Which other nodes the answer is from. */
+const meshText = (mesh) =>
+  mesh.asked ? `${T.recall.asked(mesh)} ${mesh.reason ? T.recall.missing(mesh.reason) : ""}` : T.recall.noneAsked(mesh.reason);
+
+function Found({ answer, isUserKept, open }) {
   const { constraints = [], mesh, meta, results } = answer;
+  const isIncomplete = meta.degraded.length > 0 || isUserKept || (mesh && mesh.answered < mesh.members);
   return html`<div>
+    <${Gaps} of=${meta.degraded} />
+    ${mesh && html`<p class="quiet">${meshText(mesh)} ${isUserKept && T.recall.userKept}</p>`}
     ${constraints.length > 0 && html`<h2>${T.recall.constraints}</h2>
       <ul>${constraints.map((each) => html`<li><strong>${each.entity}</strong>: ${each.content}</li>`)}</ul>`}
     ${meta.weak && results.length > 0 && html`<p class="quiet">${T.recall.weak}</p>`}
     ${results.length
       ? html`<ol class="hits">${results.map((hit) => html`<${Hit} hit=${hit} open=${open} />`)}</ol>`
-      : html`<p class="quiet">${T.recall.none}</p>`}
+      : html`<p class="quiet">${isIncomplete ? T.recall.noneInPart : T.recall.none}</p>`}
     <details>
       <summary>${T.recall.stages}</summary>
       <${Table} name=${T.recall.stages} rows=${meta.stages} none="–" columns=${[
@@ -91,8 +89,7 @@ function Found({ answer, open }) {
         [T.recall.took, (stage) => stage.durationMs.toFixed(1)],
         [T.recall.count, (stage) => stage.count],
       ]} />
-      ${mesh && html`<p>${mesh.reason || T.recall.asked(mesh)}</p>
-        <${Table} name=${T.recall.nodes} rows=${mesh.nodes} none="" columns=${[
+      ${mesh?.asked > 0 && html`<${Table} name=${T.recall.nodes} rows=${mesh.nodes} none="" columns=${[
           [T.recall.node, (node) => html`<code title=${node.node}>${short(node.node)}</code>`],
           [T.recall.status, (node) => node.status],
           [T.recall.bound, (node) => node.bound.toFixed(2)],
@@ -103,45 +100,40 @@ function Found({ answer, open }) {
   </div>`;
 }
 
-export default function Recall({ query, scope, me }) {
-  const [question, reach] = ["q", "reach"].map((name) => query.get(name) || "");
-  const found = useAnswer(
-    async () =>
-      question &&
-      post("/api/memory/recall", {
-        ...scope.owner,
-        all_users: scope.everybody && (reach || "local") === "local", // other nodes answer for one user at most
-        query: question,
-        reach: reach || "local",
-        filters: filtersOf(query),
-        around: Number(query.get("around")),
-        now: query.get("as_of") ? undefined : localTime(),
-        limit: LIMIT,
-        explain: true,
-      }),
-    [String(query)],
-  );
+async function recall({ question, reach, around, ...filters }, scope) {
+  const whose = { ...scope.owner, all_users: scope.everybody };
+  return post("/api/memory/recall", {
+    ...whose,
+    query: question,
+    reach,
+    filters: await withSpellings(filters, whose),
+    around: Number(around || 0),
+    now: filters.as_of ? undefined : localTime(),
+    limit: LIMIT,
+    explain: true,
+  });
+}
+
+export default function Recall({ scope, me }) {
+  const [asked, ask] = useState(null); // not in the address, since a question can name a person
+  const found = useAnswer(async () => asked && recall(asked, scope), [asked]);
   const [dialog, open] = useMemory(scope, me, found.reload);
-  const form = useRef();
-  useLayoutEffect(() => form.current?.reset(), [String(query)]); // to the values in the address
   const submit = (event) => {
     event.preventDefault();
-    const given = new FormData(event.target);
-    const next = Object.fromEntries(FIELDS.map((name) => [name, given.get(name)]));
-    if (FIELDS.every((name) => (query.get(name) || "") === next[name])) found.reload();
-    else go("recall", { agent: scope.agent, ...next });
+    ask(filtersOf(event.target));
   };
+  const isUserKept = Boolean(scope.user) && asked?.reach === "auto"; // only "mesh" sends a user's id to other nodes
   return html`<div><h1>${T.views.recall}</h1>
-    <form class="ask" ref=${form} onSubmit=${submit}>
+    <form class="ask" autocomplete="off" onSubmit=${submit}>
       <label class="grow">${T.recall.question}
-        <input name="q" type="search" required maxlength="8000" defaultValue=${question} /></label>
+        <input name="question" type="search" required pattern=".*\\S.*" maxlength="8000" /></label>
       <label>${T.recall.reach}<select name="reach">
-        ${REACHES.map(([value, text]) => html`<option value=${value} defaultSelected=${value === reach}>${text}</option>`)}</select></label>
+        ${REACHES.map(([value, text]) => html`<option value=${value}>${text}</option>`)}</select></label>
       <button>${T.recall.submit}</button>
-      <${Filters} query=${query} />
+      <${Filters} />
     </form>
-    ${question
-      ? html`<${Answer} of=${found}>${(answer) => html`<${Found} answer=${answer} open=${open} />`}<//>`
+    ${asked
+      ? html`<${Answer} of=${found}>${(answer) => html`<${Found} answer=${answer} isUserKept=${isUserKept} open=${open} />`}<//>`
       : html`<p class="quiet">${T.recall.start}</p>`}
     ${dialog}</div>`;
 }

@@ -1,7 +1,7 @@
 /** An agent's sessions. Each shows its turns, those of colleagues under its key, and the contexts that the agent received. */
-import { html, useEffect, useRef, useState } from "../vendor/preact.js";
+import { html, useRef, useState } from "../vendor/preact.js";
 import { get } from "../api.js";
-import { Forget } from "../memory.js";
+import { Forget, useMemory } from "../memory.js";
 import { Answer, Facts, LongText, Pager, Table, When, go, may, sessionAddress, short, useAnswer, useCursors } from "../parts.js";
 import { FIRST_PAGE, loadPage } from "../run.js";
 import { UserLink } from "../scope.js";
@@ -13,30 +13,42 @@ const S = T.sessions;
 
 const authorOf = (turn) => [turn.agent || short(turn.agent_id), turn.node].filter(Boolean).join(" @ ");
 
+const Details = ({ of, open }) => html`<button class="link" onClick=${() => open(of)}>${T.recall.details}</button>`;
+
+/** Who said an entry of a context. A colleague goes by its name, since all of them speak as "assistant". */
+function speakerOf(entry) {
+  if (!entry.agent) return entry.who;
+  const isAuthor = !entry.who || ["assistant", entry.agent.toLowerCase()].includes(entry.who.toLowerCase());
+  return isAuthor ? authorOf(entry) : `${entry.who} (${authorOf(entry)})`;
+}
+
 /** In a chat a turn is headed by its speaker. In a run it is headed by its agent, and by a speaker of another name. */
-function Turn({ of, isRun, isOwn }) {
+function Turn({ of, isRun, isOwn, replaced, open }) {
   const kind = isRun ? isOwn && "own" : of.who === "assistant" ? "reply" : "turn";
   const hasSpeaker = isRun && of.who && of.who.toLowerCase() !== of.agent?.toLowerCase();
   return html`<li class=${kind || ""}>
-    <p class="quiet"><strong><bdi>${isRun ? authorOf(of) : of.who}</bdi></strong>${hasSpeaker && html` · <bdi>${of.who}</bdi>`} · <${When} at=${of.created_at} /></p>
+    <p class="quiet"><strong><bdi>${isRun ? authorOf(of) : of.who}</bdi></strong>${hasSpeaker && html` · <bdi>${of.who}</bdi>`} · <${When} at=${of.created_at} />
+      ${replaced > 0 && html` · <em>${S.edited(replaced)}</em>`} · <${Details} of=${of} open=${open} /></p>
     <${LongText} text=${of.content} brief=${isRun} />
   </li>`;
 }
 
-const Context = ({ of, receiver }) => html`<li class="received"><details>
+const Context = ({ of, receiver, open }) => html`<li class="received"><details>
   <summary>${S.context(of, receiver)}</summary>
   <${Table} name=${S.context(of, receiver)} rows=${of.memories} none=${of.missing ? "" : S.empty} columns=${[
-    [S.memory, (row) => html`<div><${LongText} brief text=${row.who ? `${row.who}: ${row.content}` : row.content} /></div>`, "main"],
+    [S.memory, (row) => html`<div><${LongText} brief text=${[speakerOf(row), row.content].filter(Boolean).join(": ")} /></div>`, "main"],
     [S.section, (row) => row.section],
     [S.said, (row) => html`<${When} at=${row.created_at} />`],
+    [T.memories.more, (row) => html`<${Details} of=${row} open=${open} />`, "action"],
   ]} />
   ${of.missing > 0 && html`<p class="quiet">${S.missing(of.missing)}</p>`}
 </details></li>`;
 
-function Entries({ page: { entries, isRun }, agent }) {
+function Entries({ page: { entries, isRun, own }, agent, open }) {
+  const replacedBy = (turn) => turn.agent_id === agent && own?.edits.find((each) => each.position === turn.position)?.replaced;
   return html`<ol class="hits talk">${entries.map(({ key, turn, context, silence }) => {
-    if (turn) return html`<${Turn} key=${key} of=${turn} isRun=${isRun} isOwn=${turn.agent_id === agent} />`;
-    if (context) return html`<${Context} key=${key} of=${context} receiver=${isRun && agent} />`;
+    if (turn) return html`<${Turn} key=${key} of=${turn} isRun=${isRun} isOwn=${turn.agent_id === agent} replaced=${replacedBy(turn)} open=${open} />`;
+    if (context) return html`<${Context} key=${key} of=${context} receiver=${isRun && agent} open=${open} />`;
     return html`<li key=${key} class="silence quiet">${S.silence(silence)}</li>`;
   })}</ol>`;
 }
@@ -56,6 +68,8 @@ function Transcript({ scope, me, session, user, back, changed }) {
   const [starts, move] = useState([FIRST_PAGE]);
   const start = starts.at(-1);
   const found = useAnswer(() => loadPage(owner, scope.project, session, start), [start], EVERY_S);
+  const [dialog, openRow] = useMemory(scope, me, found.reload, changed);
+  const open = ({ id }) => openRow({ id, user_id: user });
   const top = useRef();
   const turn = (next) => {
     move(next);
@@ -88,7 +102,7 @@ function Transcript({ scope, me, session, user, back, changed }) {
         ${own?.summary && html`<h3>${S.summaries[own.summary_kind] || S.summary}</h3><p class="text">${own.summary}</p>`}
         <h3>${isRun && isPaged ? S.turnsFrom(start.skipped + 1, start.skipped + page.count) : S.turns}</h3>
         ${isRun && isPaged && pager()}
-        <${Entries} page=${page} agent=${scope.agent} />
+        <${Entries} page=${page} agent=${scope.agent} open=${open} />
         ${pager()}
         ${own && may(me, "forget") && html`<${Forget} path="/api/sessions/forget" body=${{ ...owner, session }} texts=${forgetting}
           forgotten=${() => {
@@ -96,6 +110,7 @@ function Transcript({ scope, me, session, user, back, changed }) {
             back();
           }} />`}`;
     }}<//>
+    ${dialog}
   </section>`;
 }
 
@@ -118,16 +133,27 @@ function List({ scope, pages, open }) {
     <${Pager} pages=${pages} next=${next_cursor} />`}<//>`;
 }
 
+/**
+ * The sessions of users that this tab has opened. The address has only a random name for each, since
+ * a key often contains the user's id, and so "Back" still leads to the list.
+ */
+const opened = new Map();
+
 export function SessionList({ query, scope, me, changed }) {
-  // A user's session is not in the address, since its key often contains the user's id.
-  const [own, choose] = useState(null);
-  useEffect(() => choose(null), [query]);
   const pages = useCursors();
+  const chosen = opened.get(query.get("opened"));
+  const own = chosen?.agent === scope.agent && chosen.user === scope.user ? chosen.row : null;
   const session = own?.session || (!scope.user && query.get("session"));
-  const show = (key) => go("sessions", { agent: scope.agent, session: key });
-  if (!session) return html`<${List} scope=${scope} pages=${pages} open=${(row) => (row.user_id ? choose(row) : show(row.session))} />`;
+  const show = (place) => go(query.has("tab") ? "user" : "sessions", { agent: scope.agent, tab: query.get("tab"), ...place });
+  const open = (row) => {
+    if (!row.user_id) return show({ session: row.session });
+    const name = crypto.getRandomValues(new Uint32Array(1))[0].toString(36);
+    opened.set(name, { agent: scope.agent, user: scope.user, row });
+    return show({ opened: name });
+  };
+  if (!session) return html`<${List} scope=${scope} pages=${pages} open=${open} />`;
   return html`<${Transcript} key=${session} scope=${scope} me=${me} session=${session} user=${own?.user_id}
-    back=${() => (own ? choose(null) : show(""))} changed=${changed} />`;
+    back=${() => show({})} changed=${changed} />`;
 }
 
 export default (given) => html`<div><h1>${T.views.sessions}</h1><${SessionList} ...${given} /></div>`;

@@ -13,10 +13,10 @@ from playwright.sync_api import expect
 from ops.mesh.mesh_run import PROJECT, wait_until
 from ops.mesh.nodes import Node
 from ops.tooling.corpus import load_default
-from ops.tooling.pictures import AGENT, VIEWS, fill
+from ops.tooling.pictures import AGENT, QUESTION, VIEWS, fill
 from tests.e2e.programs import programs, say
 from tests.support.node_pair import ARRIVAL_S, join
-from tests.support.web_page import WAIT_MS, expect_drawn, faults, needs_browser, opened
+from tests.support.web_page import WAIT_MS, expect_drawn, faults, needs_browser, opened, recall
 
 pytestmark = [pytest.mark.e2e, needs_browser]
 
@@ -93,7 +93,7 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
     with opened(home.api.url, key) as page:
 
         def view(name: str) -> None:
-            place = VIEWS.get(name, f"#/{name}") + ("&reach=mesh" if name == "recall" else "")
+            place = VIEWS.get(name, f"#/{name}")
             page.goto(f"{home.api.url}/ui/{f'#/now?agent={AGENT}' if name == 'now' else place}")
             expect(page).to_have_title(f"{'Overview' if name == 'now' else name.title()} · mnemesh")
 
@@ -101,6 +101,9 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
         page.set_viewport_size({"width": 420, "height": 900})
         for name in SHOWN:
             view(name)
+            if name == "recall":
+                recall(page, QUESTION, "mesh")
+                expect(page.get_by_text("Users' memories on other nodes were not")).to_be_visible()
             expect(page.get_by_role("main")).to_contain_text(SHOWN[name])
             if name in ("graph", "map"):
                 expect_drawn(page.locator(".drawing"))
@@ -156,6 +159,8 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
         page.evaluate("() => { window.fetch = () => Promise.reject(new TypeError()) }")
         for name in SHOWN:
             view(name)
+            if name == "recall":
+                recall(page, QUESTION)
             expect(page.get_by_role("status")).to_have_count(0)
             expect(page.get_by_role("alert")).to_contain_text("The node cannot be reached.")
 

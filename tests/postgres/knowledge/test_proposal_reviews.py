@@ -76,11 +76,9 @@ async def test_the_proposals_of_all_users_are_counted_and_paged(edge: Edge) -> N
 async def test_a_token_without_all_users_learns_nothing_of_users_proposals(edge: Edge) -> None:
     await propose(edge, "set_claim_value", city("Kiel"), user_id="ada")
     token = edge.token("agent", {"agent": "default"})
-    headers = {"Authorization": f"Bearer {token}"}
-    assert (await edge.get(LIST, headers=headers)).json().keys() == {
-        *("limit", "offset", "items", "total")
-    }
-    assert (await edge.get(LIST, params={"all_users": True}, headers=headers)).status_code == 403
+    page = (await edge.get(LIST, token=token)).json()
+    assert page == {"limit": 50, "offset": 0, "items": [], "total": 0}
+    assert (await edge.get(LIST, params={"all_users": True}, token=token)).status_code == 403
 
 
 @pytest.mark.slow

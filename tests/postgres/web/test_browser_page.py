@@ -14,7 +14,15 @@ from storage.model import ReadPolicy
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
 from tests.support.status_problems import quarantine
-from tests.support.web_page import SCRIPT, browse, expect_drawn, faults, needs_browser
+from tests.support.web_page import (
+    SCRIPT,
+    browse,
+    click_anew,
+    expect_drawn,
+    faults,
+    needs_browser,
+    recall,
+)
 
 __all__ = ["edge", "served"]
 
@@ -89,7 +97,9 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
         page.get_by_role("button", name="Forget it").click()
         expect(page.locator(".hits")).not_to_contain_text(SCRIPT)
 
-        page.goto(f"{served.url}{PREFIX}#/recall?agent=ann&q=ferry")  # another agent's memory
+        page.goto(f"{served.url}{PREFIX}#/recall?agent=ann")
+        recall(page, "ferry")  # another agent's memory
+        expect(page.locator(".hits li").first).to_contain_text("ferry")
         page.get_by_role("button", name="Details").first.click()
         expect(page.get_by_role("dialog")).to_contain_text("cleo")
         expect(page.get_by_role("button", name="Forget …")).to_have_count(0)
@@ -104,8 +114,8 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
         expect(page.locator(".hits .text")).to_have_text([*TALK])
         expect(page.locator(".hits li")).to_have_count(1)
         assert faults(page) == []
-        page.go_back()
-        expect(page.get_by_label("Tags")).to_have_value("")
+        visited = page.evaluate("navigation.entries().map((each) => each.url)")
+        assert [each for each in visited if "ferry" in each or "t1" in each] == []
 
         page.goto(f"{served.url}{PREFIX}#/graph?agent=ann")
         expect(page.locator(".drawing canvas").first).to_be_visible()
@@ -113,7 +123,7 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
         expect(page.get_by_role("complementary")).to_contain_text("uses")
         expect_drawn(page.locator(".drawing"))
         for name in ("Pin", "Unpin", "Pin"):
-            page.get_by_role("button", name=name, exact=True).click()
+            click_anew(page.get_by_role("button", name=name, exact=True))
         expect(page.get_by_text("Pinned:")).to_be_visible()
         page.get_by_text("Versions").click()
         expect(page.locator(".claims ul li")).to_contain_text(["Thursday", "Friday"])
@@ -163,7 +173,8 @@ async def test_a_reader_sees_what_it_may_read_and_no_buttons_for_the_rest(served
         expect(links).to_have_text(
             ["Overview", "Memories", "Sessions", "Context", "Recall", "Graph", "Map"]
         )
-        page.goto(f"{served.url}{PREFIX}#/recall?agent=ann&q=boats")
+        page.goto(f"{served.url}{PREFIX}#/recall?agent=ann")
+        recall(page, "boats")
         page.get_by_role("button", name="Details").first.click()
         expect(page.get_by_role("dialog")).to_contain_text("created")
         expect(page.get_by_role("button", name="Forget …")).to_have_count(0)

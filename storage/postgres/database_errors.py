@@ -41,6 +41,8 @@ class DatabaseError(MnemeshError):
         self.is_refusal = False
         """Whether the server refused the statement and keeps running, so that it had no effect."""
         super().__init__(message)
+        self.plain: str = self.args[0]
+        """The message without the server's codes, which only the log needs."""
         known = {"sqlstate": sqlstate, "constraint": constraint, "table": table}
         facts = ", ".join(f"{name} {value}" for name, value in known.items() if value)
         if facts:
@@ -62,6 +64,10 @@ class DatabaseUnavailable(DatabaseError, Unavailable):
 
 class TransactionConflict(DatabaseUnavailable):
     """The transaction failed after all retries because of concurrent ones."""
+
+
+class LockTimeout(DatabaseUnavailable):
+    """The database is busy with other work, so nothing was changed; try again in a moment."""
 
 
 class ServerStopped(DatabaseUnavailable):
@@ -125,7 +131,9 @@ def translate(error: BaseException) -> DatabaseError:
             kind = NoSpace
         elif state in SERVER_STOPPED or state[:2] == "08":
             kind = ServerStopped
-        elif state[:2] in UNAVAILABLE_CLASSES or state == LOCK_TIMEOUT or state == "25P03":
+        elif state == LOCK_TIMEOUT:
+            kind = LockTimeout
+        elif state[:2] in UNAVAILABLE_CLASSES or state == "25P03":
             kind = DatabaseUnavailable
         elif state[:2] == "23":
             kind = ConstraintViolated

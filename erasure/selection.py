@@ -318,11 +318,33 @@ async def store_fence(
         if fence.origin not in ctx.settings.officer_nodes:
             raise ConsentEnded()  # refuse all of it: a receipt would conceal what remains
         await tombstone_unnamed(tx, ctx, row, [each for each in own if each.id in unnamed])
+    if locked.closed_epoch < EPOCH:
+        ids |= await _take_along(tx, ctx, row, sorted(ids.difference(agreed)), {*ids, *agreed})
     stones = [each.row(now, held=each.body.target in rows) for each in valid]
     await tombstones.insert_all(tx, [replace(each, erasure_id=row.erasure_id) for each in stones])
     await tombstones.select_memories(tx, sorted(ids), row.erasure_id)
     await scopes.close_epoch(tx, locked.scope_id, EPOCH)
     return await tombstones.insert_fence(tx, row) is not None
+
+
+async def _take_along(
+    tx: Tx, ctx: ErasureContext, fence: Fence, ids: Sequence[MemoryId], covered: set[MemoryId]
+) -> set[MemoryId]:
+    """Tombstone the `Reach` of this node's memories among `ids`, beyond what is `covered`.
+
+    A holder of the project's key erases shared memories without asking their home, which alone
+    knows what was derived from them.
+    """
+
+    def is_own(row: Memory) -> bool:
+        return row.origin_node == ctx.node.node_id
+
+    own = [*filter(is_own, await memories.by_ids(tx, ids, lock=True))]
+    reach = await reach_of(tx, own, is_own, lock=True)
+    along = [row for row in reach.rows + reach.derived if is_own(row) and row.id not in covered]
+    if along:
+        await tombstone_unnamed(tx, ctx, fence, along)
+    return {row.id for row in along}
 
 
 async def tombstone_unnamed(

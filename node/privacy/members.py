@@ -228,6 +228,6 @@ def _times(found: SubjectPage | SubjectHoldings) -> list[datetime]:
 def _ids(found: SubjectPage | SubjectHoldings) -> list[bytes | None]:
     if isinstance(found, SubjectPage):
         rows = [one for row in found.rows for one in (row.id, row.agent_id, row.project_id)]
-        return [*rows, found.next]
+        return [*rows, *(one for row in found.rows for one in row.goes_with), found.next]
     groups = [one for each in found.found.groups for one in (each.agent_id, each.project_id)]
     return [*groups, *(each.peer_id for each in found.found.copies)]

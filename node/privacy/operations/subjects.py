@@ -40,7 +40,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation, project_label
-from node.api.results import CursorPage, Result, Time, UsedLimit
+from node.api.results import CursorPage, Omittable, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.forget import checked_filters
 from node.memory.writing.queued_writes import mark_filters
@@ -165,7 +165,10 @@ class UnsearchedNode(Result):
 
 
 class SubjectMatchInfo(Result):
-    """A memory or a logged question, and the conditions that it `matched`."""
+    """A memory or a logged question, and the conditions that it `matched`.
+
+    An erasure of any memory in `goes_with` deletes this one too, whether it is listed or not.
+    """
 
     id: str
     kind: Literal["memory", "question"]
@@ -177,6 +180,7 @@ class SubjectMatchInfo(Result):
     created_at: Time
     matched: list[str]
     text: str
+    goes_with: Omittable[list[str]] = UNSET
 
 
 class SubjectMatches(CursorPage):
@@ -225,6 +229,7 @@ async def search_subject(call: Call, given: SubjectSearchInput) -> SubjectMatche
                 created_at=iso_time(row.created_at),
                 matched=list(row.reasons),
                 text=row.text,
+                goes_with=[*map(id_text, row.goes_with)] or UNSET,
             )
             for row in found.rows
         ],

@@ -25,7 +25,7 @@ function send(matches, { nodes, nodeName }, fields, report) {
  * parts, and the same part the same erasure, so a repetition erases nothing twice.
  */
 async function planParts(selection, report) {
-  const waiting = inPieces(selection.ticked.toSorted((a, b) => a.id.localeCompare(b.id)), MOST);
+  const waiting = inPieces([...selection.ticked, ...selection.along].sort((a, b) => a.id.localeCompare(b.id)), MOST);
   const parts = [];
   while (waiting.length) {
     const matches = waiting.shift();
@@ -85,6 +85,7 @@ export function EraseSelection({ selection, me, answering, erased, cancel }) {
   };
   return html`<${Panel} title=${E.title}>
     <p>${E.ask(count)}</p>
+    ${selection.along.size > 0 && html`<p class="fault" role="note">${E.along(selection.along.size)}</p>`}
     ${planned.loading && html`<${Progress} ...${progress} />`}
     ${planned.fault && html`<${Fault} fault=${planned.fault} /><p>${E.whatNow}</p>
       <p><button class="plain" onClick=${cancel}>${T.close}</button></p>`}

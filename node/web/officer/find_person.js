@@ -6,7 +6,7 @@ import { html, useEffect, useMemo, useRef, useState } from "../vendor/preact.js"
 import { Marked, Table, moveTo, number, short } from "../parts.js";
 import { Progress, WorkState, useWork } from "../work.js";
 import { Matches } from "./matches.js";
-import { MOST_MATCHES, causeOf, isFoundBy, keyOf, mergeMatches, searchNode } from "./search.js";
+import { MOST_MATCHES, causeOf, isFoundBy, keyOf, mergeMatches, searchNode, takenAlong } from "./search.js";
 import { SelectionActions } from "./selection_actions.js";
 import { O } from "./texts.js";
 
@@ -77,9 +77,10 @@ function summary({ names, nodes }, matches) {
 function Review({ search, unticked, untick, ...given }) {
   const matches = useMemo(() => mergeMatches(search.nodes), [search]);
   const ticked = useMemo(() => matches.filter((each) => !unticked.has(keyOf(each))), [matches, unticked]);
+  const along = useMemo(() => new Set(takenAlong(matches, ticked)), [ticked]);
   const [restricted, markRestricted] = useState(new Map());
   const nodeName = (id) => search.nodes.find((node) => node.id === id)?.name ?? short(id);
-  const selection = { ...search, ticked, unticked, nodeName };
+  const selection = { ...search, ticked, unticked, along, nodeName };
   return html`<p role="status">${summary(search, matches)}</p>
     ${matches.length > 0 && html`<h2>${P.review}</h2>
       <p class="quiet">${P.howToReview}</p>

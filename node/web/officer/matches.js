@@ -41,7 +41,7 @@ function notesOf(match, restricted) {
   return [...new Set(notes), restricted.has(match.id) && M.restricted].filter(Boolean).join(" ");
 }
 
-export function Matches({ matches, selection: { names, unticked, nodeName }, restricted, untick }) {
+export function Matches({ matches, selection: { names, unticked, along, nodeName }, restricted, untick }) {
   const [filter, changeFilter] = useState({ text: "", name: "", author: "", ticks: "" });
   const [wantedPage, turn] = useState(0);
   const setFilter = (change) => {
@@ -75,7 +75,8 @@ export function Matches({ matches, selection: { names, unticked, nodeName }, res
     checked=${isTicked(match)} onChange=${(event) => setTicks([match], event.target.checked)} />`;
   const textCell = ({ match, passage }) => html`<div key=${keyOf(match)}>
     <${MatchText} text=${match.text} passage=${passage} words=${words} />
-    <div class="quiet">${notesOf(match, restricted)}</div></div>`;
+    <div class="quiet">${notesOf(match, restricted)}</div>
+    ${along.has(match) && html`<div class="fault">${M.goesAlong}</div>`}</div>`;
   const authors = [...new Set(matches.map(authorOf))].sort();
   const table = useRef();
   const goOn = () => {

@@ -62,6 +62,18 @@ export function mergeMatches([own, ...members]) {
   return [...own.matches, ...others].sort((a, b) => a.created_at.localeCompare(b.created_at) || a.id.localeCompare(b.id));
 }
 
+/** The unticked matches that an erasure of the ticked ones takes along, directly or through each other. */
+export function takenAlong(matches, ticked) {
+  const erased = new Set(ticked.map((each) => each.id));
+  const along = [];
+  for (;;) {
+    const further = matches.filter((each) => !erased.has(each.id) && each.goes_with?.some((id) => erased.has(id)));
+    if (!further.length) return along;
+    along.push(...further);
+    for (const { id } of further) erased.add(id);
+  }
+}
+
 const hasAnswered = (node) => ["searched", "partial", "cut"].includes(node.state);
 
 /** The fields of `erase_selection` for these matches. A copy is also listed with its home, if that answered. */

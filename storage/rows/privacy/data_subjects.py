@@ -59,6 +59,8 @@ class SubjectMatch:
     created_at: datetime
     text: str  # its beginning, or all of it
     reasons: tuple[str, ...]  # why it was found
+    # An erasure of any of these takes it along: its sources, or the successor of a user's memory.
+    goes_with: tuple[MemoryId, ...] = ()
 
 
 async def search(
@@ -101,7 +103,12 @@ async def search(
         characters=None if whole else SHOWN_CHARACTERS,
         **covered,
     )
-    return [SubjectMatch(**{**row, "reasons": tuple(row["reasons"])}) for row in rows]
+    return [
+        SubjectMatch(
+            **{**row, "reasons": tuple(row["reasons"]), "goes_with": tuple(row["goes_with"])}
+        )
+        for row in rows
+    ]
 
 
 async def withdrawn(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, AgentId]:

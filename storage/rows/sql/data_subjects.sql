@@ -71,7 +71,10 @@ WITH RECURSIVE words AS (
 )
 SELECT m.id::bytea AS id, m.agent_id::bytea, m.project_id::bytea, m.origin_node::bytea, m.created_at,
        CASE WHEN :characters::int IS NULL THEN coalesce(m.original, m.content)
-            ELSE left(coalesce(m.original, m.content), :characters) END AS text, f.reasons
+            ELSE left(coalesce(m.original, m.content), :characters) END AS text, f.reasons,
+       coalesce((SELECT array_agg(d.source_id::bytea) FROM derived_memories d WHERE d.memory_id = m.id),
+                CASE WHEN m.user_id IS NOT NULL AND m.superseded_by IS NOT NULL AND m.restricted_at IS NULL
+                     THEN ARRAY[m.superseded_by::bytea] END, '{}') AS goes_with
 FROM (SELECT id, array_agg(DISTINCT reason ORDER BY reason) AS reasons FROM listed
       WHERE id > :after::bytea GROUP BY id) f
 JOIN memories m ON m.id = f.id
@@ -81,7 +84,7 @@ WHERE m.kind = 'cell' AND (:agent::bytea IS NULL OR m.agent_id = :agent)
 UNION ALL
 SELECT r.question_id, r.agent_id, r.project_id, NULL, r.created_at,
        CASE WHEN :characters::int IS NULL THEN r.query ELSE left(r.query, :characters) END,
-       array_agg('question: ' || w.text ORDER BY w.text)
+       array_agg('question: ' || w.text ORDER BY w.text), '{}'
 FROM recall_log r JOIN words w
     ON NOT EXISTS (SELECT FROM unnest(w.parts) p WHERE strpos(lower(upper(r.query COLLATE unicode_case)), p) = 0)
        OR r.query ~ w.phone

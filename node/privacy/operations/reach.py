@@ -62,7 +62,8 @@ def officer_of(call: Call) -> Officer:
 
 def projects_of(call: Call, owner: Scope | None) -> set[ProjectId]:
     """The projects in which an agent or a project can have data; without an owner, all."""
-    return call.services.orders.rights.projects_of(owner)
+    rights = call.services.orders.rights
+    return rights.projects_of(None if rights.is_anywhere(owner) else owner)
 
 
 def members_of(call: Call, owner: Scope | None) -> list[NodeId]:
@@ -115,13 +116,24 @@ async def check_request(call: Call, number: int | None) -> None:
 
 
 async def note_step(
-    call: Call, number: int | None, kind: str, whose: TextFilter, nodes: Sequence[NodeReached]
+    call: Call,
+    number: int | None,
+    kind: str,
+    whose: TextFilter,
+    nodes: Sequence[NodeReached],
+    *,
+    is_empty: bool = False,
 ) -> None:
-    """Record in the request which nodes a step has missed, until a repeat reaches them."""
+    """Record in the request which nodes a step has missed, until a repeat reaches them.
+
+    `is_empty`: it has found nothing, so a step for another user id can make up for it too.
+    """
     if number is None:
         return
     is_search = whose.user_id is None
     step = step_of(call, kind, whose)
+    if is_empty and not is_search:
+        step = step._replace(person=subject_requests.NOBODY)
     missed = {bytes.fromhex(each.node_id) for each in nodes if not each.reached}
     asked = members_of(call, None) if is_search else [bytes.fromhex(one.node_id) for one in nodes]
     reached = {*asked} - missed
@@ -132,7 +144,9 @@ async def note_step(
 
 def step_of(call: Call, kind: str, whose: TextFilter) -> subject_requests.Step:
     """How the register names a step for a user, or for the matches of a search."""
-    person = "matches" if whose.user_id is None else _short_hash(call, f"user {whose.user_id}")
+    person = subject_requests.MATCHES
+    if whose.user_id is not None:
+        person = _short_hash(call, f"user {whose.user_id}")
     owner = None if whose.owner is None else whose.owner.id.hex()[:8]
     return subject_requests.Step(kind, person, owner)
 

@@ -152,7 +152,8 @@ class ErasureStatus:
     complete: bool | None = None  # without leftovers; None if `confirmed` is
     leftovers: tuple[Leftover, ...] | None = None
     # Only in the answer to a request for a user:
-    related: tuple[str, ...] = ()  # the ids of further erasures that it began, one for each agent
+    covers: tuple[str, ...] = ()  # its agents and projects, as in "the project team"
+    related: tuple[str, ...] = ()  # the ids of further erasures that it began
     other_agents: tuple[str, ...] = ()  # the names of those whose data for the user stays
     other_spellings: tuple[str, ...] = ()  # of the user's id, whose data stays; never stored
 

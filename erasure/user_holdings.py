@@ -29,6 +29,8 @@ class UserHolder(msgspec.Struct, frozen=True):
     project_id: _Id | None
     shared: Annotated[int, msgspec.Meta(ge=0)]  # how many of the memories are global
     is_held: bool  # a legal hold keeps some of them
+    is_user_held: bool = False  # that hold is on the user, and not only on some memories
+    agent_name: Annotated[str, msgspec.Meta(max_length=1_000)] | None = None  # if its home answers
 
 
 class UserHoldings(msgspec.Struct, frozen=True):

@@ -22,6 +22,7 @@ from node.access.refusals import (
     Unauthenticated,
 )
 from node.api.results import CamelResult, Omittable, as_json
+from node.api.user_owners import AmbiguousUser, UserOwner
 from node.embed.embedder import EmbeddingFailed
 from node.memory.modify import VersionConflict
 from node.services import Services
@@ -41,7 +42,7 @@ from storage.errors import (
     Unavailable,
 )
 from storage.model import id_text, version_text
-from storage.postgres.database_errors import CommitUnknown, NoSpace
+from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable, NoSpace
 
 log = logging.getLogger(__name__)
 
@@ -86,6 +87,7 @@ class ErrorBody(CamelResult):
     version: Omittable[str] = UNSET  # the memory's current version
     id: Omittable[str] = UNSET  # the memory that the request conflicts with
     request_id: Omittable[str] = UNSET  # of an internal error, to find it in the log
+    choices: Omittable[list[UserOwner]] = UNSET  # the agents and projects that have a user's id
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +131,10 @@ def error_body(error: MnemeshError) -> ErrorBody:
     body = ErrorBody(str(error), error.code)
     if isinstance(error, TooManyRequests):
         body.retry_after = error.until_ms
+    elif isinstance(error, DatabaseUnavailable):
+        body.error = error.plain
+    elif isinstance(error, AmbiguousUser):
+        body.choices = error.choices
     elif isinstance(error, Conflict):
         if isinstance(error, StateConflict):
             body.status = error.status

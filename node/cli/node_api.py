@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import ssl
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
@@ -346,9 +347,20 @@ def error_text(response: httpx.Response) -> str:
         text += " (for another agent's memory, use --agent NAME; for a user's, --user ID)"
     if text == "agent_id is required":
         text += " (name the agent with --agent)"
+    if choices := problem.get("choices"):
+        text += f" ({', '.join(_scope_options(choices))})"
     if problem.get("requestId"):
         text += f" (request {problem['requestId']}, see the node's log)"
     return text
+
+
+def _scope_options(choices: list[dict[str, Any]]) -> Iterator[str]:
+    """The options that choose among the agents and projects that have a user's id."""
+    for each in choices:
+        yield f"--{each['kind']} {shlex.quote(each['key'])}"
+    context = click.get_current_context(silent=True)
+    if context is not None and "all_agents" in context.params:
+        yield "--all-agents"
 
 
 def _lines(parts: Iterable[bytes]) -> Iterator[str]:

@@ -300,6 +300,7 @@ async def _privacy(ask: Tour) -> None:
     await ask("GET /api/totals", **user)
     await ask("GET /api/speakers", who="USER", **user)
     await ask("POST /api/users/find", contains="u-")
+    await ask("POST /api/users/locate", user_id=user["user_id"])
     for verb in ("restrict", "unrestrict", "export", "records", "collect", "copy", "forget-graph"):
         await ask(f"POST /api/users/{verb}", **user)
     async with trio.open_nursery() as nursery:

@@ -6,6 +6,8 @@ The exit codes are those of `node/cli/privacy/erasures.py`.
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import batched
 from pathlib import Path
 from typing import Any, Final
@@ -13,6 +15,7 @@ from typing import Any, Final
 import click
 
 from node.cli.command_group import (
+    ERASURE_UNREACHABLE,
     ERASURE_USAGE,
     EXISTING_FILE,
     CommandGroup,
@@ -23,10 +26,20 @@ from node.cli.command_group import (
     json_option,
     require_terminal,
 )
-from node.cli.node_api import LONG_TIMEOUT_S, Api, Method, Node, http_request, read_json, with_node
+from node.cli.node_api import (
+    LONG_TIMEOUT_S,
+    Api,
+    Method,
+    Node,
+    NodeBusy,
+    http_request,
+    read_json,
+    with_node,
+)
 from node.cli.privacy.erasures import (
     CERTIFIED,
     PENDING,
+    REFUSED,
     SelectionTooLarge,
     checked,
     erasure_call,
@@ -45,6 +58,14 @@ WAIT_S: Final = 600.0
 POLL_S: Final = 0.5
 MAX_POLL_S: Final = 5.0
 RECEIPT_WAIT_S: Final = 20.0
+MAY_HAVE_BEGUN: Final = (
+    "If the node had accepted the erasure, it finishes by itself once the node is back. Then "
+    "`mnemesh erasure list` shows it, and you can safely repeat this command."
+)
+HAS_BEGUN: Final = (
+    "The erasure has begun, and finishes by itself once the node is back. Then check it with "
+    "`mnemesh erasure status {}`."
+)
 BASES: Final = (*(f"gdpr-17-1-{letter}" for letter in "abcdef"), "contract", "retention", "other")
 
 erase_options: Final = combined(
@@ -112,7 +133,8 @@ def erase() -> None:
     """Erase a user, agent, project or list of memories on every node, with a signed certificate.
 
     These count as pending: bytes left in database files, backups, peers that have not sent a
-    receipt, memories under a legal hold, and the erasure itself if it outlasts --timeout.
+    receipt, memories under a legal hold, what is or may be left of a user, and the erasure itself
+    if it outlasts --timeout.
 
     \b
     Example:
@@ -175,7 +197,7 @@ for _kind in ("agent", "project"):
 @click.option(
     "--all-agents",
     is_flag=True,
-    help="Every agent of this node that has data for the user, with one certificate each.",
+    help="Every agent of this node, and every project whose key it has.",
 )
 @_request_id_option
 @_assert_absent_option
@@ -190,20 +212,21 @@ def erase_user(
     before the erasure are refused. If the person returns, they start empty. Erase an agent's user
     on the agent's node, and a project's user on a node that has the project's key.
 
-    Without --project or --all-agents this covers one agent, so in a team use --project. The line
-    `complete` says whether any data is left under the id, on this node or on another member of the
-    project. If so, the command says where, and what removes it. It also names other spellings of
-    the id, such as Ann@example.org, and does not erase them.
+    By default this covers the one project or agent that has the id. If unrelated ones have it, they
+    may mean different people, so you must choose. A user under a legal hold is not erased.
+
+    The line `complete` says whether any data is left under the id, on this node or on a member. If
+    so, the command says where, and what removes it. It also names other spellings of the id, such
+    as Ann@example.org, and does not erase them.
 
     \b
     Examples:
-      mnemesh erase user ann@example.org --agent support --dry-run
+      mnemesh erase user ann@example.org --dry-run
       mnemesh erase user ann@example.org --all-agents
       mnemesh erase user ann@example.org --project team --basis gdpr-17-1-b --by "ticket 4711"
     """
-    agents = _agents_text(request)
-    if not request["dry_run"]:
-        _confirm_by_typing(f"user {request['user_id']} for {agents}", request["user_id"], yes)
+    if not (request["dry_run"] or yes):
+        _confirm_user(node, request)
     answer = request_erasure(node, Api.erase_user, request, wait, timeout, quiet=as_json)
     if "related" in answer:
         code = _follow_and_print_all(node, answer, wait, timeout, as_json=as_json)
@@ -211,8 +234,8 @@ def erase_user(
         code = print_erasure(node, answer, as_json)
     if others := _other_agents(answer):
         warning = (
-            f"warning: this covers {agents}. Other agents keep data for the same user: "
-            f"{', '.join(others)}."
+            f"warning: this covers {', '.join(answer['covers'])}. Other agents keep data for the "
+            f"same user: {', '.join(others)}."
         )
         click.echo(safe(warning), err=True)
     if spellings := answer.get("other_spellings"):
@@ -224,13 +247,15 @@ def erase_user(
     click.get_current_context().exit(code)
 
 
-def _agents_text(request: dict[str, Any]) -> str:
-    """The agents that the erasure of a user covers, in words."""
-    if request["all_agents"]:
-        return "all agents of this node"
-    if request["project"]:
-        return f"the agents of project {request['project']}"
-    return f"agent {request['agent_id']}" if request["agent_id"] else "one agent"
+def _confirm_user(node: Node, request: dict[str, Any]) -> None:
+    """Ask for the id again, once a dry run has found the scope and no reason for a refusal."""
+    require_terminal(ERASURE_USAGE)
+    whose = {name: request[name] for name in ("user_id", "agent_id", "project", "all_agents")}
+    planned = erasure_call(node, Api.erase_user, **whose, dry_run=True)
+    if refusal := planned["plan"].get("refusal"):
+        raise Failure(refusal, REFUSED)
+    what = f"user {request['user_id']} for {', '.join(planned['covers'])}"
+    _confirm_by_typing(safe(what), request["user_id"], yes=False)
 
 
 def _other_agents(answer: dict[str, Any]) -> list[str]:
@@ -252,7 +277,7 @@ def _follow_and_print_all(
 ) -> int:
     """Wait for the erasures of several agents and print them; returns the exit code."""
     ids = [answer["erasure_id"], *answer["related"]]
-    begun = (erasure_call(node, Api.get_erasure, erasure_id) for erasure_id in ids)
+    begun = (_read_begun(node, erasure_id) for erasure_id in ids)
     followed = [_follow(node, each, wait, timeout, quiet=as_json) for each in begun]
     # These fields concern the whole request, and the last answer has the newest.
     newest = {
@@ -378,10 +403,29 @@ def request_erasure(
     given = {name: value for name, value in request.items() if value not in (None, False)}
     if method is Api.erase_user:
         given["wait"] = False  # `_follow` waits instead of the node
-    answer: dict[str, Any] = erasure_call(node, method, **given)
-    if request["dry_run"] or not answer.get("erasure_id"):
+    if request["dry_run"]:
+        return dict(erasure_call(node, method, **given))
+    with _if_interrupted(MAY_HAVE_BEGUN):
+        answer: dict[str, Any] = erasure_call(node, method, **given)
+    if not answer.get("erasure_id"):
         return answer
     return answer | _follow(node, answer, wait, timeout, quiet=quiet)
+
+
+@contextmanager
+def _if_interrupted(advice: str) -> Iterator[None]:
+    """Add `advice` to the error of a request that the node or its database has not answered."""
+    try:
+        yield
+    except Failure as failure:
+        if not isinstance(failure, NodeBusy) and failure.code != ERASURE_UNREACHABLE:
+            raise
+        raise Failure(f"{failure.message.rstrip('.')}. {advice}", failure.code) from failure
+
+
+def _read_begun(node: Node, erasure_id: str) -> dict[str, Any]:
+    with _if_interrupted(HAS_BEGUN.format(erasure_id)):
+        return dict(erasure_call(node, Api.get_erasure, erasure_id))
 
 
 def _follow(
@@ -397,7 +441,7 @@ def _follow(
             click.echo(f"{safe(shown)} ...", err=True)
         time.sleep(min(pause, max(deadline - time.monotonic(), 0)))
         pause = min(pause * 1.5, MAX_POLL_S)
-        answer = erasure_call(node, Api.get_erasure, answer["erasure_id"])
+        answer = _read_begun(node, answer["erasure_id"])
     return _await_online_nodes(node, answer, min(deadline, time.monotonic() + RECEIPT_WAIT_S))
 
 
@@ -407,7 +451,7 @@ def _await_online_nodes(node: Node, answer: dict[str, Any], deadline: float) -> 
         if not any(each["cause"] == "running" for each in answer.get("leftovers", ())):
             break
         time.sleep(POLL_S)
-        answer = erasure_call(node, Api.get_erasure, answer["erasure_id"])
+        answer = _read_begun(node, answer["erasure_id"])
     return answer
 
 

@@ -28,7 +28,17 @@ from node.cli.command_group import (
 )
 from node.cli.command_help import Command
 from node.cli.members import labels
-from node.cli.node_api import Api, Method, Node, P, error_text, problem_of, read_json, with_node
+from node.cli.node_api import (
+    Api,
+    Method,
+    Node,
+    NodeBusy,
+    P,
+    error_text,
+    problem_of,
+    read_json,
+    with_node,
+)
 from node.cli.output_file import force_option, new_file, output_folder, output_option
 from node.cli.terminal import (
     memory_count,
@@ -88,6 +98,8 @@ def checked(response: httpx.Response) -> httpx.Response:
     kind = (
         SelectionTooLarge if problem_of(response).get("code") == "selection_too_large" else Failure
     )
+    if response.status_code == httpx.codes.SERVICE_UNAVAILABLE:
+        kind = NodeBusy
     raise kind(error_text(response), _EXITS.get(response.status_code, ERROR))
 
 
@@ -173,7 +185,8 @@ def print_erasure(
             click.echo(
                 f"evidence: mnemesh certificate {answer['erasure_id']} -o FILE.zip", err=True
             )
-    return PENDING if pending else 0
+    is_left = bool(answer.get("leftovers")) and not answer["plan"]
+    return PENDING if pending or is_left else 0
 
 
 def _conditions(plan: dict[str, Any]) -> Iterator[str]:
@@ -194,6 +207,7 @@ def _conditions(plan: dict[str, Any]) -> Iterator[str]:
 def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[str], str]) -> None:
     plan = answer["plan"]
     if plan:
+        print_lines(f"covers  {each}" for each in answer.get("covers", ()))
         held = f"; a legal hold keeps {plan['held']}" if plan["held"] else ""
         head = f"nothing was deleted; records that would be removed from the database{held}:"
         _print_section(head, count_lines(plan["tiers"]))
@@ -208,6 +222,7 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
         [
             ("erasure", answer["erasure_id"]),
             ("name", answer["name"]),
+            *(("covers", each) for each in answer.get("covers", ())),
             ("state", STEPS.get(answer["state"], answer["state"])),
             *(_counts(tiers, answer["removed_now"] or 0) if signed else ()),
             ("confirmed by all", _confirmed(answer)),

@@ -58,7 +58,11 @@ def user_lines(report: dict[str, Any]) -> Iterator[str]:
     yield f"Held by node {report['node_id']}"
     yield f"on {_day(report['at'])}. Counts and names only, no memory text."
     yield ""
-    if not report["records"]:
+    for name in report["other_nodes"]:
+        yield f"The node {name} has data for this user, which this report does not count."
+    for name in report["unread"]:
+        yield f"The node {name} could not be checked, and may have data for this user."
+    if not (report["records"] or report["other_nodes"] or report["unread"]):
         yield NO_USER_DATA
     if report["restricted"]:
         yield "The user is restricted: new memories are refused."

@@ -14,7 +14,8 @@ _agent_option: Final = click.option(
     "--agent",
     "agent_id",
     metavar="NAME_OR_ID",
-    help="The agent that stores the user's data; default: the token's or the node's own.",
+    help="The agent that stores the user's data; default: the token's agent or project, else the "
+    "one that has the id.",
 )
 _project_option: Final = click.option(
     "--project", metavar="NAME_OR_ID", help="All agents of this project, instead of one agent."

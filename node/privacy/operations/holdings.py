@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -21,6 +22,7 @@ from node.api.operation import Call, operation, project_label
 from node.api.results import Omittable, Result, Time
 from node.api.route import Route
 from node.privacy.operations.erasures import READERS, ScopeInput, find_scope
+from node.privacy.operations.names import agent_name
 from node.privacy.periods import reported_periods
 from node.privacy.viewers import find_viewers
 from storage.errors import NotFound, NotHome, ScopeErased
@@ -180,7 +182,7 @@ async def _report(
     since = min((each.oldest for each in groups if each.kind == MemoryKind.CELL), default=None)
     return AgentReport(
         **structs.asdict(
-            describe_holdings(call, found.memories, readers, periods, services.agents.label)
+            describe_holdings(call, found.memories, readers, periods, partial(agent_name, services))
         ),
         agent=profile.name if profile else name,
         id=None if agent_id is None else id_text(agent_id),

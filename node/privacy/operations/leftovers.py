@@ -24,15 +24,15 @@ from gossip.drivers.deletions.officer_exchange import NotAnswered
 from node.access.tokens import Permission
 from node.api.operation import Call, project_label
 from node.privacy.members import ask_holdings
-from node.privacy.operations.names import former_names, key_holder_names, node_names
+from node.privacy.operations.names import agent_name, former_names, key_holder_names, node_names
 from node.services import Services
-from storage.model import NodeId, ProjectId, id_text
+from storage.model import NodeId, ProjectId
 from storage.rows.deletion import erasures, user_scopes
 from storage.rows.mesh import former_members
 from storage.rows.mesh.former_members import FormerMember
 from storage.user_scope import UserScope
 
-EVERY_AGENT: Final = "all agents on this node"
+EVERY_AGENT: Final = "all agents"
 """A choice of the erasure form."""
 
 
@@ -87,7 +87,10 @@ class _Check:
                 yield Leftover("running", text, "Check the erasure again in a moment.", node_id)
             else:
                 text = f"The node {name} has not confirmed the erasure yet."
-                remedy = "It erases by itself once it is online; then check the erasure again."
+                remedy = (
+                    "Once it is online, it deletes what this erasure covers by itself; then check "
+                    "the erasure again."
+                )
                 yield Leftover("unconfirmed", text, remedy, node_id)
 
     async def search(self, user: UserScope, *, for_whole_node: bool) -> list[Leftover]:
@@ -112,12 +115,18 @@ class _Check:
                 self._online.add(node_id)
             if not isinstance(answer, NotAnswered):
                 found += self._of_answer(node_id, answer, user, is_limited=owner_id is not None)
-            elif node_id not in self._unconfirmed or is_outdated:
+            elif is_outdated or not self._erases_on_return(node_id, projects):
                 found.append(self._unanswered(node_id, answer))
         for each in former:
             if each.project.project_id in projects or each.node_id in self._expelled:
                 found.append(await self._revoked(each))
         return found
+
+    def _erases_on_return(self, node_id: NodeId, projects: set[ProjectId]) -> bool:
+        """Whether the erasures that wait for a node cover its agents, and not only its copies."""
+        erased = {each.owner.id for each in self._scopes}
+        shared = {each for each in projects if node_id in self._services.mesh.members.of(each)}
+        return node_id in self._unconfirmed and shared <= erased
 
     async def _projects(self) -> set[ProjectId]:
         read = self._services.db.read
@@ -146,7 +155,6 @@ class _Check:
             yield Leftover("unseen", text, _on_its_node(name), node_id, page_remedy=in_page)
 
     def _stored(self, node_id: NodeId, holder: UserHolder) -> Leftover:
-        agents = self._services.agents
         name = self._name(node_id)
         where = "this node" if node_id == self._own else f"the node {name}"
         project = project_label(self._services, holder.project_id)
@@ -154,7 +162,7 @@ class _Check:
             agent = None
             text = f"A token for this user is recorded on {where}."
         else:
-            agent = agents.display_name(holder.agent_id) or id_text(holder.agent_id)
+            agent = holder.agent_name or agent_name(self._services, holder.agent_id)
             text = f"The agent {agent} has data for this user on {where}."
         remedy, in_page = self._removal(node_id, agent, holder.project_id)
         if holder.is_held:

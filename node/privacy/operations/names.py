@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 
 from gossip.drivers.members.roster_exchange import own_name
 from node.services import Services
 from storage.identity.access_list import ProjectAccess
-from storage.model import NodeId, Scope, ScopeKind
+from storage.model import AgentId, NodeId, Scope, ScopeKind, id_text
 from storage.rows.mesh import former_members
 
 
@@ -24,6 +25,17 @@ def node_names(services: Services) -> dict[str, str]:
     }
 
 
+def node_labels(services: Services, ids: Iterable[NodeId]) -> list[str]:
+    """The sorted names of nodes; one without a name is given by the start of its id."""
+    names = node_names(services)
+    return sorted(names.get(each.hex(), each.hex()[:8]) for each in ids)
+
+
+def agent_name(services: Services, agent_id: AgentId) -> str:
+    """The name of an agent of any node, else its id."""
+    return services.agents.display_name(agent_id) or id_text(agent_id)
+
+
 async def former_names(services: Services, project: ProjectAccess) -> dict[NodeId, str | None]:
     """The nodes that were revoked from a project, each with its last name if that is known."""
     roster = services.mesh.links.roster
@@ -33,9 +45,7 @@ async def former_names(services: Services, project: ProjectAccess) -> dict[NodeI
 
 def key_holder_names(services: Services, project: ProjectAccess) -> list[str]:
     """The members that are known to hold a project's key, which erases a user for all of them."""
-    names = node_names(services)
-    holders = (each.hex() for each in services.mesh.links.roster.key_holders(project))
-    return sorted(names.get(each, each[:8]) for each in holders)
+    return node_labels(services, services.mesh.links.roster.key_holders(project))
 
 
 def owner_names(services: Services) -> dict[str, str]:

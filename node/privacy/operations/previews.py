@@ -11,7 +11,7 @@ from erasure.issue import nodes_to_notify
 from erasure.requests import EraseRequest, ErasureStatus
 from erasure.tombstone import NoSigningKey, fence_key
 from node.api.operation import Call
-from node.privacy.operations.names import key_holder_names, node_names
+from node.privacy.operations.names import key_holder_names, node_labels
 from node.privacy.operations.results import PendingApproval
 from node.services import Services
 from storage.model import Scope, ScopeKind, iso_time
@@ -57,8 +57,7 @@ def naming_key_holders(services: Services, scope: Scope, error: NoSigningKey) ->
 async def _recipient_names(services: Services, scope: Scope, epoch: int) -> list[str]:
     bounds = Bounds.of(scope, "dry run", epoch)
     recipients = await services.db.read(nodes_to_notify, services.local, bounds)
-    names = node_names(services)
-    return sorted(names.get(each.hex(), each.hex()[:8]) for each in recipients)
+    return node_labels(services, recipients)
 
 
 def _pending_approvals(call: Call, asked: EraseRequest) -> list[PendingApproval]:

@@ -85,6 +85,8 @@ class ErasurePlan(Result):
     For an agent or project, `recipients` names the other nodes that would erase their part, and
     `refusal` says which node can erase it if this one cannot. `approvals` is present only if
     `erasure.two_keys` applies. One that is erased already has `earlier_erasure` instead.
+
+    For a user, `refusal` says why the erasure would be refused, such as a legal hold.
     """
 
     tiers: dict[str, int]
@@ -127,10 +129,10 @@ class ErasureInfo(Result):
     data under that id now, and each revoked node is declared wiped. Otherwise `leftovers` says why.
     It is null where `confirmed` is; the `leftovers` of a dry run are what the erasure would leave.
 
-    A request for a user also gets `related`, the further erasures that it began, and
-    `other_agents`, whose data for the same user on this node it leaves. It also leaves the data of
-    `other_spellings`, the ids on this node that differ only in letter case, Unicode form or unseen
-    characters. Only a caller who may list those users gets them.
+    A request for a user also gets the agents and projects that it `covers`, `related`, the further
+    erasures that it began, and `other_agents`, whose data for the same user on this node it leaves.
+    It also leaves the data of `other_spellings`, the ids on this node that differ only in letter
+    case, Unicode form or unseen characters. Only a caller who may list those users gets them.
 
     A request for a list of memories gets `current_again`: the memories on this node that only
     erased ones have replaced. They have no user, and stay because they were not listed.
@@ -159,6 +161,7 @@ class ErasureInfo(Result):
     complete: Omittable[bool | None] = msgspec.UNSET
     leftovers: Omittable[list[LeftoverInfo]] = msgspec.UNSET
     current_again: Omittable[list[str]] = msgspec.UNSET
+    covers: Omittable[list[str]] = msgspec.UNSET
 
 
 class InclusionPath(Result):
@@ -257,6 +260,7 @@ def erasure_info(erasure: ErasureStatus, services: Services | None = None) -> Er
         plan=_plan(erasure.plan) if erasure.plan else None,
         nodes=[NamedNode(one, names[one]) for one in involved if one in names],
         notice=_nothing_found(erasure) if erasure.found_nothing else msgspec.UNSET,
+        covers=[*erasure.covers] or msgspec.UNSET,
         related=[*erasure.related] or msgspec.UNSET,
         other_agents=[*erasure.other_agents] or msgspec.UNSET,
         confirmed=erasure.confirmed,

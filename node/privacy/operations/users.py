@@ -8,6 +8,8 @@ from __future__ import annotations
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
+from typing import NamedTuple
 
 import trio
 from msgspec import structs
@@ -45,17 +47,18 @@ from node.privacy.operations.holdings import (
     read_erasures,
 )
 from node.privacy.operations.leftovers import with_leftovers
-from node.privacy.operations.names import key_holder_names
+from node.privacy.operations.names import agent_name, key_holder_names, node_labels
 from node.privacy.operations.results import begun_erasure
 from node.privacy.operations.user_lines import UserRecord, exportable, records_of
+from node.privacy.operations.user_places import Places, can_erase, find_places
 from node.privacy.operations.waiting import await_erasures
 from node.privacy.periods import reported_periods
 from node.privacy.spellings import other_spellings
 from node.privacy.viewers import find_viewers
-from storage.errors import Conflict, InvalidInput, ScopeErased
-from storage.model import Memory, MemoryId, Scope, ScopeKind, id_text, iso_time
+from storage.errors import Conflict, InvalidInput, MnemeshError, ScopeErased
+from storage.model import Handle, Memory, MemoryId, Scope, ScopeKind, iso_time
 from storage.postgres.pool import Tx
-from storage.rows.deletion import holdings, user_scopes
+from storage.rows.deletion import erasures, holdings, scopes, user_scopes
 from storage.rows.deletion.holdings import PeerCopies
 from storage.rows.knowledge import related_rows
 from storage.rows.privacy import restrictions
@@ -64,7 +67,7 @@ from storage.user_scope import UserScope
 
 @dataclass(slots=True, kw_only=True)
 class UserInput(Input):
-    """A user of one agent, or of all agents in a `project`."""
+    """A user of one agent, or of all agents in a `project`; by default, see `locate_user`."""
 
     user_id: UserName
     agent_id: Name | None = None
@@ -82,7 +85,9 @@ class ExportUserInput(UserInput):
 class EraseUserInput(RequestInput):
     """The user to erase, for one agent, for all agents in a `project`, or for `all_agents`.
 
-    `all_agents` begins one erasure for each agent of this node that has data for the user.
+    `all_agents` begins one erasure for each project in which other nodes may have data for the
+    user, if this node has its key, and one for each further agent of this node that has some.
+    If an officer names no scope, it is the `default` of `locate_user`.
     """
 
     user_id: UserName
@@ -105,10 +110,60 @@ class UserReport(Holdings):
     erasures: list[PastErasure]
     proof: str  # for `mnemesh verify --user`: shows that these erasures are of this user
     other_agents: list[str]  # agents outside this report with data for the same user
+    other_nodes: list[str]  # the names of the members whose agents have data in this scope
+    unread: list[str]  # the names of the members that could not rule that out
+
+
+type _AnyInput = UserInput | EraseUserInput
+
+
+class Coverage(NamedTuple):
+    """The agent or project that a call covers, or None for all agents."""
+
+    owner: Scope | None
+    places: Places | None = None  # what has decided it, if the call has named no scope
+
+
+async def coverage_of(call: Call, given: _AnyInput) -> Coverage:
+    """The scope that a call names, else that of its credential or client, else the user's.
+
+    Raises InvalidInput, NotFound, AccessDenied, ScopeErased and AmbiguousUser.
+    """
+    if isinstance(given, ExportUserInput | EraseUserInput) and given.all_agents:
+        _check_all_agents(call, given)
+        return Coverage(None)
+    if _leaves_scope_open(call, given):
+        places = await find_places(call, given.user_id, None)
+        return Coverage(await places.chosen(), places)
+    return Coverage(await _named_owner(call, given))
+
+
+async def owner_of(call: Call, given: ExportUserInput) -> Scope | None:
+    """The agent or project of an input, or None for all agents. Raises as `coverage_of`."""
+    return (await coverage_of(call, given)).owner
 
 
 async def user_of(call: Call, given: UserInput | EraseUserInput) -> UserScope:
-    """The scope of an input. Raises InvalidInput, NotFound, AccessDenied, ScopeErased."""
+    """As `owner_of`, but a user whom no agent knows is taken for one of the node's own agent."""
+    owner = (await coverage_of(call, given)).owner
+    return UserScope.of(owner or _own_agent(call), given.user_id)
+
+
+def _leaves_scope_open(call: Call, given: _AnyInput) -> bool:
+    is_named = given.agent_id is not None or given.project is not None
+    return not is_named and call.credential.bound is None and _is_officer_without_agent(call)
+
+
+def _is_officer_without_agent(call: Call) -> bool:
+    permissions = call.credential.permissions
+    may_audit = call.operation.reads_only and Permission.AUDIT in permissions
+    # A connection has InvalidInput in place of an agent if neither it nor its token names one.
+    has_no_agent = call.connection_agent is None or type(call.connection_agent) is InvalidInput
+    return has_no_agent and (may_audit or Permission.ERASE in permissions)
+
+
+async def _named_owner(call: Call, given: _AnyInput) -> Scope:
+    bound = call.credential.bound
     owner: Scope | str
     if given.project is not None:
         if given.agent_id is not None:
@@ -116,15 +171,23 @@ async def user_of(call: Call, given: UserInput | EraseUserInput) -> UserScope:
         owner = await find_scope(call, ScopeInput(kind=ScopeKind.PROJECT, id=given.project))
     elif given.agent_id is not None:
         owner = await find_scope(call, ScopeInput(kind=ScopeKind.AGENT, id=given.agent_id))
-    elif isinstance(given, EraseUserInput) and given.all_agents:
-        # No agent knows the user, so the node's own agent gets the certificate that says so.
-        own = call.agent(call.services.reloader.current.agent.name)
-        owner = Scope(ScopeKind.AGENT, own.id)
+    elif bound is not None and bound.project_id is not None and _is_officer_without_agent(call):
+        owner = bound
     else:
         owner = Scope(ScopeKind.AGENT, call.agent(None).id)
     if isinstance(owner, str):
         raise ScopeErased("the agent was erased, with all its users")
-    return UserScope.of(owner, given.user_id)
+    return owner
+
+
+def _own_agent(call: Call) -> Scope:
+    return Scope(ScopeKind.AGENT, call.agent(call.services.reloader.current.agent.name).id)
+
+
+async def _surveyed(call: Call, given: _AnyInput) -> tuple[Scope | None, Places]:
+    """The owner of an input, and what the nodes that it concerns have for the user."""
+    owner, places = await coverage_of(call, given)
+    return owner, places or await find_places(call, given.user_id, owner)
 
 
 async def _is_restricted(call: Call, user: UserScope) -> bool:
@@ -148,14 +211,27 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
     Returns with the certificate, also for a user without data, once the peers within reach have
     confirmed or have had 20 seconds for that. It fails if there is no certificate after 5 minutes,
     and the erasure then goes on. `confirmed` says whether every node has erased its copies, and
-    `complete` whether no other agent has data for the user either.
+    `complete` whether no other agent has data for the user either. Nothing is erased if a legal
+    hold is on the user anywhere in the scope.
     """
-    covered = await _users_of_agents(call, given) if given.all_agents else []
-    if covered:
-        begun = await _erase_each(call, given, covered)
+    owner, places = await _surveyed(call, given)
+    if owner is None:
+        covered = await _all_scopes(call, given, places)
     else:
-        covered = [await user_of(call, given)]
-        begun = [await _erase(call, given, covered[0])]
+        covered = [UserScope.of(owner, given.user_id)]
+    refusal: MnemeshError | None = await _legal_hold(call, covered, places)
+    if refusal is not None and not given.dry_run:
+        raise refusal
+    for_whole_node = owner is None or _leaves_scope_open(call, given)
+    if owner is None and not (given.dry_run or given.assert_absent):
+        await _refuse_waiting(call, given.user_id, covered)
+    group = secrets.token_hex(16) if for_whole_node else None
+    try:
+        begun = await _erase_each(call, given, covered, group)
+    except NoSigningKey as error:
+        raise (
+            await _without_key(call, covered[0].owner, places) or NoSigningKey(str(error))
+        ) from error
     found = begun[0]
     ids = [each.erasure_id for each in begun if each.erasure_id is not None]
     if ids:
@@ -167,11 +243,14 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
         }
         held = sum(one.plan["held"] for one in begun)
         found = replace(found, plan={**found.plan, "tiers": tiers, "held": held})
+    if found.plan and (refusal := refusal or await _without_key(call, covered[0].owner, places)):
+        found = replace(found, plan={**found.plan, "refusal": str(refusal)})
     others = await _other_agents(call, given.user_id, covered)
     spellings = await _listable_spellings(call, given.user_id, covered[0].owner)
-    found = await with_leftovers(call, found, begun, covered, for_whole_node=given.all_agents)
+    found = await with_leftovers(call, found, begun, covered, for_whole_node=for_whole_node)
     return replace(
         found,
+        covers=tuple(_owner_text(places, each.owner) for each in covered),
         related=tuple(ids[1:]),
         other_agents=tuple(others),
         other_spellings=tuple(spellings),
@@ -188,45 +267,101 @@ def _check_all_agents(call: Call, given: EraseUserInput | ExportUserInput) -> No
         raise AccessDenied("all_agents requires the permission 'erase' and the scope 'all'")
 
 
-async def _users_of_agents(call: Call, given: EraseUserInput) -> list[UserScope]:
-    """The user's scope for each agent of this node that has data for them, else had some."""
-    _check_all_agents(call, given)
-    node = call.services.local
-    db = call.services.db
-    await call.services.store_waiting()
-    own = await trio.to_thread.run_sync(node.keys.agent_ids)
-    every = [UserScope.of(Scope(ScopeKind.AGENT, each), given.user_id) for each in own]
-    found = [
-        each
-        for each in every
-        if await db.read(users.may_have_data, node, each)
-        or await backup_keys.has_keys(call.services.erasure, each)
-    ]
-    found = found or [each for each in every if await db.read(users.last_erasure, node, each)]
-    for each in () if given.dry_run or given.assert_absent else every:
-        if each not in found:
-            await db.transact(users.refuse_waiting, node, each)
-    return found
+async def _scopes_of_own_agents(call: Call, user_id: str) -> list[UserScope]:
+    own = await trio.to_thread.run_sync(call.services.local.keys.agent_ids)
+    return [UserScope.of(Scope(ScopeKind.AGENT, each), user_id) for each in own]
+
+
+async def _all_scopes(call: Call, given: EraseUserInput, places: Places) -> list[UserScope]:
+    """The scopes that together cover the user as far as this node can, else those that have.
+
+    If no agent has ever known the user, the node's own agent gets the certificate that says so.
+    """
+    services = call.services
+    node = services.local
+    known = (Scope(ScopeKind.PROJECT, each) for each in sorted(services.access.current.project_ids))
+    erasable = [each for each in known if await can_erase(services, each)]
+    unread = places.unread_projects()
+    of_others = {each.holder.project_id for each in places if not places.is_own(each)}
+    projects = [each for each in erasable if each in unread or each.id in of_others]
+    found = [UserScope.of(each, given.user_id) for each in projects]
+    of_agents = await _scopes_of_own_agents(call, given.user_id)
+    for user in of_agents:
+        its_places = [each for each in places if each.is_within(user.owner)]
+        if its_places and all(any(map(each.is_within, projects)) for each in its_places):
+            continue
+        has_data = await services.db.read(users.may_have_data, node, user)
+        if has_data or await backup_keys.has_keys(services.erasure, user):
+            found.append(user)
+    if not found:
+        every = [*(UserScope.of(each, given.user_id) for each in erasable), *of_agents]
+        found = [each for each in every if await services.db.read(users.last_erasure, node, each)]
+    return found or [UserScope.of(_own_agent(call), given.user_id)]
+
+
+async def _refuse_waiting(call: Call, user_id: str, covered: list[UserScope]) -> None:
+    """Have the agents with nothing to erase refuse the user's turns that are on their way."""
+    for each in await _scopes_of_own_agents(call, user_id):
+        if each not in covered:
+            await call.services.db.transact(users.refuse_waiting, call.services.local, each)
+
+
+async def _legal_hold(call: Call, covered: list[UserScope], places: Places) -> HoldInForce | None:
+    """The refusal for a user who is held in one of these scopes, on any node."""
+    services = call.services
+    in_scope = [each for each in places if any(each.is_within(x.owner) for x in covered)]
+    holding = {each.node_id for each in in_scope if each.holder.is_user_held}
+    for user in covered:
+        if await services.db.read(_is_held, services.local.handle(user)):
+            holding.add(services.local.node_id)
+    if holding:
+        return HoldInForce(
+            f"a legal hold covers this user on {', '.join(node_labels(services, holding))}, so "
+            "nothing is erased until it is released"
+        )
+    return None
+
+
+async def _without_key(call: Call, owner: Scope, places: Places) -> NoSigningKey | None:
+    """The refusal for a project or for an agent of another node, if this node lacks its key."""
+    services = call.services
+    if await can_erase(services, owner):
+        return None
+    if project := services.access.current.projects.get(owner.id):
+        holders = " or ".join(key_holder_names(services, project)) or "a key holder"
+        return NoSigningKey(
+            f"nothing was erased: only a node with the key of the project {project.name} can erase "
+            f"a user for all of its agents. Make this call on {holders}, or give this node the key "
+            "there with `mnemesh project holder add`"
+        )
+    if homes := node_labels(services, places.homes(owner)):
+        return NoSigningKey(
+            f"nothing was erased: only its own node can erase a user of "
+            f"{_owner_text(places, owner)}. Make this call on {' or '.join(homes)}"
+        )
+    return None
+
+
+async def _is_held(tx: Tx, user: Handle) -> bool:
+    row = await scopes.by_handle(tx, ScopeKind.USER, user)
+    return row is not None and await erasures.scope_hold(tx, row.scope_id) is not None
+
+
+def _owner_text(places: Places, owner: Scope) -> str:
+    described = places.describe(owner)
+    return f"the {described.kind} {described.name}"
 
 
 async def _erase_each(
-    call: Call, given: EraseUserInput, scopes: list[UserScope]
+    call: Call, given: EraseUserInput, covered: list[UserScope], group: str | None
 ) -> list[ErasureStatus]:
-    """Begin the erasures. A legal hold for one agent does not keep the others from erasing."""
+    """Begin the erasures. Where there can be several, each has a request id of its own."""
     begun = []
-    held = []
-    group = secrets.token_hex(16)
-    for user in scopes:
-        request_id = given.request_id and f"{given.request_id[:160]}/{user.owner.id.hex()}"
-        try:
-            begun.append(await _erase(call, replace(given, request_id=request_id), user, group))
-        except HoldInForce:
-            held.append(call.services.agents.label(user.owner.id))
-    if held:
-        raise HoldInForce(
-            f"a legal hold covers the user for {', '.join(held)} (see `mnemesh hold list`); the "
-            f"erasure has begun for {len(begun)} of {len(scopes)} agents"
-        )
+    for user in covered:
+        request_id = given.request_id
+        if request_id and (given.all_agents or len(covered) > 1):
+            request_id = f"{request_id[:160]}/{user.owner.id.hex()}"
+        begun.append(await _erase(call, replace(given, request_id=request_id), user, group))
     return begun
 
 
@@ -241,7 +376,7 @@ async def _other_agents(call: Call, user_id: str, covered: list[UserScope]) -> l
         for agent_id, project_id in await services.db.read(users.owners, user_id)
         if not any(user.covers(agent_id, project_id, user_id) for user in covered)
     }
-    return sorted(services.agents.display_name(one) or id_text(one) for one in left)
+    return sorted(agent_name(services, one) for one in left)
 
 
 async def _listable_spellings(call: Call, user_id: str, owner: Scope) -> list[str]:
@@ -262,7 +397,7 @@ async def _listable_spellings(call: Call, user_id: str, owner: Scope) -> list[st
 
 
 async def _erase(
-    call: Call, given: EraseUserInput, user: UserScope, group: str | None = None
+    call: Call, given: EraseUserInput, user: UserScope, group: str | None
 ) -> ErasureStatus:
     db = call.services.db
     if Permission.ERASE not in call.credential.permissions:
@@ -274,18 +409,7 @@ async def _erase(
             raise Conflict("only an admin or officer can erase this user now")
     request = await read_request(call, given, user)
     request = replace(request, assert_absent=given.assert_absent, group=request.group or group)
-    try:
-        return await start_erasure(call, request)
-    except NoSigningKey as error:
-        project = call.services.access.current.projects.get(user.owner.id)
-        if project is None:
-            raise
-        holders = " or ".join(key_holder_names(call.services, project)) or "a key holder"
-        raise NoSigningKey(
-            f"nothing was erased: only a node with the key of the project {project.name} can erase "
-            f"a user for all of its agents. Make this call on {holders}, or give this node the key "
-            "there with `mnemesh project holder add`"
-        ) from error
+    return await start_erasure(call, request)
 
 
 async def _checked_copies(
@@ -317,7 +441,8 @@ async def _count_rows(tx: Tx, user: UserScope) -> dict[str, int]:
 )
 async def report_user(call: Call, given: UserInput) -> UserReport:
     """What this node holds for a user, who may read it, and how long it is kept."""
-    user = await user_of(call, given)
+    owner, places = await _surveyed(call, given)
+    user = UserScope.of(owner or _own_agent(call), given.user_id)
     services = call.services
     node = services.local
     db = services.db
@@ -332,8 +457,16 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
         found,
         sees_whole_node=call.credential.bound is None,
     )
+    held = describe_holdings(call, found, readers, periods, partial(agent_name, services))
+    unread = {*places.unread}
+    if owner is None:
+        unread |= {
+            x for x in places.answers if x != node.node_id and not places.has_nothing(x, None)
+        }
+    elif node.keys.has_agent(owner.id) and not _leaves_scope_open(call, given):
+        unread.clear()  # they can have only copies
     return UserReport(
-        **structs.asdict(describe_holdings(call, found, readers, periods, services.agents.label)),
+        **structs.asdict(held),
         user_id=given.user_id,
         node_id=node.node_id.hex(),
         at=iso_time(now),
@@ -343,15 +476,9 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
         erasures=await past_erasures(call, await db.read(read_erasures, node.handle(user))),
         proof=user.proof(node.scopes.handle_key).hex(),
         other_agents=await _other_agents(call, given.user_id, [user]),
+        other_nodes=node_labels(services, places.homes(user.owner)),
+        unread=node_labels(services, unread),
     )
-
-
-async def owner_of(call: Call, given: ExportUserInput) -> Scope | None:
-    """The agent or project of an input, or None for all agents. Raises as `user_of`."""
-    if given.all_agents:
-        _check_all_agents(call, given)
-        return None
-    return (await user_of(call, given)).owner
 
 
 async def _exported_scopes(call: Call, given: ExportUserInput) -> list[UserScope]:
@@ -376,12 +503,12 @@ async def export_user(call: Call, given: ExportUserInput) -> Reply[ExportLine]:
     For an access request, use `copy_user`, which has all records of all nodes.
     """
     db = call.services.db
-    scopes = await _exported_scopes(call, given)
-    ids = [one for user in scopes for one in await db.read(_memory_ids, user)]
+    covered = await _exported_scopes(call, given)
+    ids = [one for user in covered for one in await db.read(_memory_ids, user)]
 
     graphs = [
         graph
-        for user in scopes
+        for user in covered
         for graph in await db.read(related_rows.graphs_of_user, given.user_id, user.owner.id)
     ]
     own = set(ids)
@@ -414,8 +541,8 @@ async def export_user_records(call: Call, given: ExportUserInput) -> Reply[UserR
     They are deleted memories, earlier texts, logged queries, sessions, proposals and so on.
     """
     db = call.services.db
-    scopes = await _exported_scopes(call, given)
-    pages = [page for user in scopes for page in await db.read(user_records.planned, user)]
+    covered = await _exported_scopes(call, given)
+    pages = [page for user in covered for page in await db.read(user_records.planned, user)]
 
     async def lines() -> AsyncGenerator[bytes]:
         call.set_database_caller()  # another task streams the response

@@ -195,14 +195,15 @@ async def owners(tx: Tx, table: str, user_id: str) -> list[tuple[AgentId, Projec
 
 async def holders(
     tx: Tx, tables: tuple[str, ...], digest: bytes, sight: Sight
-) -> list[tuple[AgentId | None, ProjectId | None, int, bool]]:
+) -> list[tuple[AgentId | None, ProjectId | None, int, bool, bool, str | None]]:
     """The agents and projects in sight that have tokens of a user, or rows in these tables.
 
-    Each comes with the number of its global memories, and whether a legal hold keeps a memory.
+    Each comes with the number of its global memories, whether a legal hold keeps a memory, whether
+    that hold is on the user, and the name of an agent of this node.
     """
     await use_indexes(tx)
     rows = await tx.fetch(_holders(tables), user=digest, **sight.parameters())
-    return [(row["agent_id"], row["project_id"], row["shared"], row["is_held"]) for row in rows]
+    return [tuple(row) for row in rows]
 
 
 async def has_unseen_users(tx: Tx, tables: tuple[str, ...], sight: Sight) -> bool:
@@ -356,7 +357,10 @@ def _rows_of_users(tables: Sequence[str]) -> str:
 def _holders(tables: tuple[str, ...]) -> Query:
     text = (
         "SELECT agent_id, project_id, count(*) FILTER (WHERE is_global) AS shared, "  # noqa: S608
-        "bool_or(memory_id IS NOT NULL AND is_held(memory_id, agent_id, project_id)) AS is_held "
+        "bool_or(memory_id IS NOT NULL AND is_held(memory_id, agent_id, project_id)) AS is_held, "
+        "bool_or(EXISTS (SELECT FROM erasure_holds h JOIN scopes s USING (scope_id) "
+        "WHERE h.memory_id = r.memory_id AND h.released_at IS NULL AND s.kind = 'user')), "
+        "(SELECT a.name FROM agents a WHERE a.agent_id = r.agent_id) "
         f"FROM {_rows_of_users(tables)} WHERE user_digest(user_id) = :user AND {_IS_SEEN} "
         "GROUP BY agent_id, project_id ORDER BY agent_id, project_id"
     )

@@ -181,6 +181,7 @@ erase_agent           yes   yes     yes      403      yes   yes     yes    401  
 erase_self            yes   403     yes      403      yes   yes     403    401     401     401
 erase_user            yes   yes     yes      403      yes   yes     yes    401     401     401
 find_users            yes   yes     403      403      403   403     yes    401     401     401
+locate_user           yes   yes     403      403      403   403     yes    401     401     401
 report_user           yes   yes     403      403      403   403     yes    401     401     401
 export_user           yes   yes     403      403      403   403     yes    401     401     401
 export_user_records   yes   yes     403      403      403   403     yes    401     401     401

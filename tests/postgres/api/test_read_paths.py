@@ -275,6 +275,7 @@ TELLING_NOTHING: Final = {
     "GET /api/projects", "GET /api/projects/{name}",
     "POST /api/agents/retire", "POST /api/erasures/agent",
     "GET /api/erasures/{id}/review", "GET /api/erasures/{id}/evidence", "POST /api/users/find",
+    "POST /api/users/locate",
     "POST /api/projects", "POST /api/projects/join", "POST /api/projects/{name}/admit",
     "POST /api/projects/{name}/wiped",
     "POST /api/projects/{name}/revoke", "POST /api/projects/{name}/address",

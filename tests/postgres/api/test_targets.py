@@ -146,7 +146,7 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
 """Fields that an operation needs beside the target; a watch behind an unknown delivery ends."""
 WITHOUT_TARGET: Final = {
     *("list_agents", "list_projects", "list_erasures", "describe"),
-    "find_users",  # see `test_officer_requests.py`
+    *("find_users", "locate_user"),  # see `test_officer_requests.py`
     *("search_subject", "report_subject"),  # see `test_data_subjects.py`
     "copy_matches",  # see `test_officer_reach.py`
     "erase_self",  # see `test_http_erasures.py`

@@ -133,8 +133,8 @@ async def test_a_receipt_does_not_hide_what_the_agents_of_that_member_have(town:
     await (await agent_on(lab, "planner")).remember("Likes tea", user_id=ANN, visibility="global")
     buyer = await agent_on(office, "buyer")
     await buyer.start_session("monday", user_id=ANN)  # no memory, but data all the same
-    admin = await client_of(lab)
-    done = await admin.erase_user(ANN, all_agents=True)
+    admin = await client_of(lab, agent="planner")
+    done = await admin.erase_user(ANN)
     assert (done.confirmed, done.complete) == (True, False)
     assert places(done) == [("stored", "office", "buyer")]
     assert places(await admin.api.review_erasure(done.erasure_id)) == places(done)

@@ -10,10 +10,12 @@ from typing import Any
 import pytest
 import trio
 
-from erasure import driver
+from erasure import driver, requests
 from erasure.tier_registry import OTHER_TIERS, TABLE_TIERS
 from erasure.user_records import read
 from node.cli.privacy.erase import PENDING
+from storage.model import Scope, ScopeKind
+from storage.user_scope import UserScope
 from tests.support.commands import run
 from tests.support.erasure_nodes import predicate
 from tests.support.hostile_histories import stored_bytes
@@ -119,11 +121,16 @@ async def test_a_restriction_stays_for_memories_that_the_erasure_does_not_cover(
     assert (await ok(node, "/api/users/report", WHOSE))["restricted"]
 
 
-async def test_a_hold_under_a_narrower_scope_is_stated_and_leaves_nothing(node: Edge) -> None:
+async def test_an_unknown_hold_under_a_narrower_scope_is_stated_and_leaves_nothing(
+    node: Edge,
+) -> None:
     await in_team(node)
     await ok(node, "/api/users/restrict", WHOSE)
     hold = await ok(node, "/api/users/hold", WHOSE | {"ground": "law"})
-    done = await erase(node, agent_id=None, project="team")
+    team = Scope(ScopeKind.PROJECT, node.services.access.current.find("team").project_id)
+    asked = requests.EraseRequest(UserScope.of(team, ANN), "other", "of a node without the hold")
+    begun = await requests.erase(node.services.erasure, asked)
+    done = (await node.get(f"/api/erasures/{begun.erasure_id}")).json()
     retained = {each["what"] for each in stated(done)["retained"]}
     assert retained >= {"plain hashes of user ids", "user ids in holds and restrictions"}
     assert (await node.request("DELETE", f"/api/holds/{hold['hold']}")).is_success

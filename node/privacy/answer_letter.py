@@ -6,20 +6,18 @@ Unknown details, such as the name, are placeholders in square brackets.
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping
 from datetime import datetime
 from typing import Final
 
-import msgspec
-
-from erasure.erasure_context import State
 from erasure.offline.schema import BASES, RecipientStatus
-from erasure.requests import ErasureStatus, LeftoverCause
+from node.privacy.request_state import OpenStep, RequestFile
 from storage.rows.privacy.subject_requests import SubjectRequest
 
 WIDTH: Final = 76
 """Columns of a line."""
 ERASURE: Final = "gdpr-17"
+NO_DATA: Final = "no-data"
 ASKED: Final[Mapping[str, str]] = {
     "gdpr-15": "for access to the personal data we hold about you",
     "gdpr-16": "to correct your personal data",
@@ -48,19 +46,36 @@ NOTHING_FOUND: Final = (
     "compared exactly, so please tell us if you have used another one or another spelling. The "
     "enclosed certificate states what the search covered."
 )
-STILL_STORED: Final = (
-    "[Data is still stored under the person's id. Erase what `mnemesh erasure status` names, and "
-    "draft this letter again, or explain here why the data stays.]"
-)
-NOT_ALL_ASKED: Final = (
+FOUND_DELETED: Final = (
     "We have deleted all data that we found. The enclosed certificate states what the search "
-    "covered. [A revoked node could not be searched, and may still have data. Do what `mnemesh "
-    "erasure status` says and draft this letter again, or explain here what became of that node.]"
+    "covered."
 )
-NOT_ALL_REACHED: Final = (
-    "[Not every node was reached. Export or restrict the data again, and draft this letter again, "
-    "or explain here what is missing.]"
+UNPROVEN: Final = (
+    "[This letter cannot say that we hold no data about the person, because not every node was "
+    "read. Register the request again, and answer that once every node was read.]"
 )
+OPEN_STEPS: Final[Mapping[OpenStep, str]] = {
+    "export_again": (
+        "[The copy is incomplete, because not every node was read. Export the data again, and "
+        "draft this letter again, or explain here what is missing.]"
+    ),
+    "await_restriction": (
+        "[Not every node has confirmed the restriction. Draft this letter again once `mnemesh "
+        "request show` names none, or explain here what is missing.]"
+    ),
+    "erase_rest": (
+        "[Data is still stored under the person's id. Erase what `mnemesh erasure status` names, "
+        "and draft this letter again, or explain here why the data stays.]"
+    ),
+    "await_erasure": (
+        "Some of our systems have not yet confirmed the deletion. We will inform you if any of "
+        "them cannot complete it."
+    ),
+    "ask_operator": (
+        "[A node could not be searched, and may still have data. Do what `mnemesh erasure status` "
+        "says and draft this letter again, or explain here what became of that node.]"
+    ),
+}
 GROUNDS: Final[Mapping[str, str]] = {
     "gdpr-17-3-a": (
         "the data is needed to exercise the right of freedom of expression and information "
@@ -72,7 +87,7 @@ GROUNDS: Final[Mapping[str, str]] = {
         "the data is needed for archiving, research or statistical purposes (Article 17(3)(d) GDPR)"
     ),
     "gdpr-17-3-e": "the data is needed for legal claims (Article 17(3)(e) GDPR)",
-    "no-data": "we hold no data about you",
+    NO_DATA: "we hold no data about you",
     "identity": "we could not confirm your identity (Article 12(2) and (6) GDPR)",
     "unfounded": "the request is manifestly unfounded or excessive (Article 12(5) GDPR)",
     "others-rights": "it would adversely affect the rights of others (Article 15(4) GDPR)",
@@ -84,29 +99,6 @@ REMEDIES: Final = (
     "You have the right to lodge a complaint with a supervisory authority, such as [name and "
     "address], and to seek a judicial remedy."
 )
-
-
-class RequestFile(msgspec.Struct, frozen=True):
-    """A request with the erasures that were made for it."""
-
-    request: SubjectRequest
-    erasures: Sequence[ErasureStatus]
-    is_held_by_peers: bool  # a legal hold keeps records at another node
-    leftover_causes: frozenset[LeftoverCause] = frozenset()  # of an erased user
-
-    @property
-    def found_nothing(self) -> bool:
-        """Whether there were erasures, and none has found a record."""
-        return bool(self.erasures) and all(each.found_nothing for each in self.erasures)
-
-    @property
-    def is_erased(self) -> bool:
-        """Whether all erasures have ended, and every peer has confirmed that it has no copies."""
-        confirmed = (RecipientStatus.ACKED, RecipientStatus.NEVER_HAD)
-        return all(
-            each.state == State.CLOSED and all(status in confirmed for _, status in each.recipients)
-            for each in self.erasures
-        )
 
 
 def letter(found: RequestFile, today: datetime) -> str:
@@ -135,20 +127,41 @@ def _paragraphs(found: RequestFile) -> Iterator[str]:
     if request.decision is None:
         yield from _pending(request)
         return
-    if request.decision != "refused" and "stored" in found.leftover_causes:
-        yield STILL_STORED
-    elif request.decision != "refused" and "revoked" in found.leftover_causes:
-        yield NOT_ALL_ASKED
-        yield from _erasures(found)
-    elif request.decision != "refused":
-        yield NOTHING_FOUND if found.found_nothing else DONE[article]
-        yield from _erasures(found)
-    if request.decision != "refused" and request.unreached:
-        yield NOT_ALL_REACHED
-    if request.refusal_ground is not None:
+    open_steps = _unfinished(found)
+    if request.decision != "refused":
+        yield from _done(found, article, open_steps)
+        yield from _retained(found)
+        yield from map(OPEN_STEPS.__getitem__, open_steps)
+    if request.refusal_ground == NO_DATA and open_steps:
+        yield UNPROVEN
+    elif request.refusal_ground is not None:
         part = "" if request.decision == "refused" else " in full"
         yield f"We cannot fulfil your request{part} because {GROUNDS[request.refusal_ground]}."
         yield REMEDIES
+
+
+def _unfinished(found: RequestFile) -> list[OpenStep]:
+    """The open steps. The person is also told of a node that will never confirm an erasure."""
+    steps = [*found.open_steps()]
+    confirmed = (RecipientStatus.ACKED, RecipientStatus.NEVER_HAD)
+    statuses = {status for each in found.erasures for _, status in each.recipients}
+    if "await_erasure" not in steps and not statuses.issubset(confirmed):
+        steps.append("await_erasure")
+    return steps
+
+
+def _done(found: RequestFile, article: str, open_steps: Collection[OpenStep]) -> Iterator[str]:
+    """What was done, without a claim that an open step would make untrue."""
+    if "erase_rest" in open_steps or "await_restriction" in open_steps:
+        return
+    if article == ERASURE and (
+        "ask_operator" in open_steps or (open_steps and found.found_nothing)
+    ):
+        yield FOUND_DELETED
+    elif article == ERASURE and found.found_nothing:
+        yield NOTHING_FOUND
+    else:
+        yield DONE[article]
 
 
 def _pending(request: SubjectRequest) -> Iterator[str]:
@@ -163,7 +176,7 @@ def _pending(request: SubjectRequest) -> Iterator[str]:
         )
 
 
-def _erasures(found: RequestFile) -> Iterator[str]:
+def _retained(found: RequestFile) -> Iterator[str]:
     # `held` records are retained under a legal hold.
     held = {each.id: each.ground for erasure in found.erasures for each in erasure.held}
     if held:
@@ -176,9 +189,4 @@ def _erasures(found: RequestFile) -> Iterator[str]:
         yield (
             "Some of our systems are retaining records for now because [reason]. We will "
             "delete them later."
-        )
-    if not found.is_erased:
-        yield (
-            "Some of our systems have not yet confirmed the deletion. We will inform you if any of "
-            "them cannot complete it."
         )

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Final, NamedTuple, TypeAlias
 
@@ -67,17 +67,14 @@ class _Server(NamedTuple):
 
 
 def beginning(
-    user_id: str | None, now: datetime, counts: Mapping[Section, int], missing: Sequence[str]
+    user_id: str | None, now: datetime, sections: Container[Section], missing: Sequence[str]
 ) -> str:
     """The title and the contents. Without a `user_id`, the texts are the matches of a search.
 
-    `missing` has the names of the nodes that could not be read.
+    `missing` has the names of the nodes that could not be read. The contents have no counts, since
+    a node can fail after they are written.
     """
-    contents = [
-        (section, heading, counts[section])
-        for section, (heading, _) in HEADINGS.items()
-        if counts.get(section)
-    ]
+    contents = [(each, heading) for each, (heading, _) in HEADINGS.items() if each in sections]
     return render(
         "copy_beginning.html",
         user_id=user_id,

@@ -11,6 +11,7 @@ import click
 
 from node.cli.node_api import Method, Node
 from node.cli.output_file import new_file
+from node.cli.privacy.erasures import PENDING
 from node.cli.progress import shown_progress
 from node.cli.terminal import memory_count, print_lines
 
@@ -60,7 +61,7 @@ def unconfirmed_by(order: Mapping[str, Any]) -> str:
 
 
 def save_copy(node: Node, method: Method[...], output: Path, *, force: bool, **fields: Any) -> None:
-    """Download a ZIP file, and print its comment, which names the nodes that were not read."""
+    """Download a ZIP file, and print its comment; exits with 2 if that names unread nodes."""
     with (
         new_file(output, force=force) as file,
         node.download(method, **fields) as pieces,
@@ -71,3 +72,10 @@ def save_copy(node: Node, method: Method[...], output: Path, *, force: bool, **f
     with zipfile.ZipFile(output) as archive:
         count, *missing = archive.comment.decode(errors="replace").splitlines()
     print_lines([f"wrote  {output}: {count}", *missing], err=True)
+    exit_if_open(bool(missing))
+
+
+def exit_if_open(is_open: bool) -> None:
+    """End the command with status 2 if its step has not covered every node."""
+    if is_open:
+        click.get_current_context().exit(PENDING)

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 import click
 
 from node.cli.calls import CURSOR, Answer, argument, calls, flag, option, value_of
-from node.cli.command_group import CommandGroup
+from node.cli.command_group import CommandGroup, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.privacy.erase import BASES
-from node.cli.terminal import next_page, print_pairs, safe, table
+from node.cli.privacy.other_nodes import exit_if_open
+from node.cli.terminal import next_page, print_json, print_pairs, safe, table
 from node.cli.times import day, past_day
 
 # Typed as Any, because mypy cannot match computed choices with the literals of the client.
@@ -19,6 +21,23 @@ REFUSALS: Final[Any] = (
     *(f"gdpr-17-3-{letter}" for letter in "abcde"),
     *("no-data", "identity", "unfounded", "others-rights", "law", "other"),
 )
+STEPS: Final = {
+    "identity": "check the identity",
+    "export": "export the data",
+    "restrict": "restrict the data",
+    "correct": "correct the data",
+    "erase": "erase the data",
+    "export_again": "export again: {} was not read",
+    "await_restriction": "wait for {} to confirm the restriction",
+    "erase_rest": "erase what is left on {}",
+    "await_erasure": "wait for {} to confirm the erasure",
+    "ask_operator": "ask the operator: {} could not be searched",
+    "search_again": "search again: {} was not searched",
+    "check": "check the erasure with `request show`",
+    "answer": "record the answer",
+    "send": "send the letter",
+}
+"""The steps of a request in words; the braces stand for the nodes concerned."""
 number_argument: Final = click.argument("number", type=click.IntRange(min=1), metavar="NUMBER")
 NUMBER: Final[int] = value_of("number", number_argument)
 
@@ -82,7 +101,7 @@ def request_list(page: Answer) -> None:
       mnemesh request list --answered
     """
     table(
-        ("request", "reference", "basis", "received", "due", "answer"),
+        ("request", "reference", "basis", "received", "due", "answer", "next step"),
         [
             (
                 each["request"],
@@ -91,6 +110,7 @@ def request_list(page: Answer) -> None:
                 each["received_at"][:10],
                 each["due_at"][:10],
                 each["decision"] or "-",
+                _next_step(each),
             )
             for each in page["requests"]
         ],
@@ -99,15 +119,21 @@ def request_list(page: Answer) -> None:
 
 
 @request.command("show")
-@calls(Api.get_request, id=NUMBER)
-def request_show(answer: Answer) -> None:
-    """Show a request and its erasures.
+@number_argument
+@json_option
+@with_node
+def request_show(node: Node, number: int, as_json: bool) -> None:
+    """Show a request, its next step and its erasures.
+
+    The exit status is 2 while an export, a restriction or an erasure for it is incomplete.
 
     \b
     Example:
       mnemesh request show 7
     """
-    _print_request(answer)
+    answer = node.call(Api.get_request, number)
+    print_json(answer) if as_json else _print_request(answer)
+    exit_if_open(bool(answer["open_steps"]))
 
 
 @request.command("identity")
@@ -180,13 +206,29 @@ def request_answer(answer: Answer) -> None:
 def request_letter(node: Node, number: int) -> None:
     """Print the letter to the person: an acknowledgement, an extension or the answer.
 
-    Fill in the parts in square brackets.
+    Fill in the parts in square brackets. The exit status is 2 for an answer whose export,
+    restriction or erasure is incomplete.
 
     \b
     Example:
       mnemesh request letter 7
     """
     click.echo(safe(node.checked(node.send(Api.request_letter, number)).text), nl=False)
+    answer = node.call(Api.get_request, number)
+    is_about_steps = (
+        answer["decision"] in ("granted", "partly") or answer["refusal_ground"] == "no-data"
+    )
+    exit_if_open(is_about_steps and bool(answer["open_steps"]))
+
+
+def _next_step(answer: Answer) -> str:
+    nodes = {each["step"]: each["nodes"] for each in answer["open_steps"]}
+    nodes["search_again"] = answer.get("not_searched", ())
+    return _step_text(answer["next_step"], nodes.get(answer["next_step"], ()))
+
+
+def _step_text(step: str, nodes: Iterable[str]) -> str:
+    return STEPS[step].format(", ".join(nodes))
 
 
 def _print_request(answer: Answer) -> None:
@@ -205,7 +247,13 @@ def _print_request(answer: Answer) -> None:
             *((name, (time or "no")[:10]) for name, time in days.items()),
             *([("extended for", answer["extension_reason"])] if answer["extension_reason"] else []),
             *([("answer", decision)] if decision else []),
-            *(("node not reached", each) for each in answer.get("missing_nodes", ())),
+            *(("same reference", f"request {each}") for each in answer.get("same_reference", ())),
+            ("next step", _next_step(answer)),
+            *(
+                ("also open", _step_text(each["step"], each["nodes"]))
+                for each in answer["open_steps"]
+                if each["step"] != answer["next_step"]
+            ),
             *(("erasure", _erasure(each)) for each in answer["erasures"]),
         ]
     )

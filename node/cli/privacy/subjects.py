@@ -18,7 +18,7 @@ from node.cli.filter_options import read_metadata
 from node.cli.node_api import Api, Node, NodeBusy, with_node
 from node.cli.output_file import force_option, new_file, output_option, output_options, resumed_file
 from node.cli.privacy.holdings import subject_lines
-from node.cli.privacy.other_nodes import request_option, save_copy
+from node.cli.privacy.other_nodes import exit_if_open, request_option, save_copy
 from node.cli.privacy.subject_list import SubjectList, fields_of, list_at, read_list
 from node.cli.progress import shown_progress
 from node.cli.terminal import memory_count, one_line, print_json, print_lines, table
@@ -53,7 +53,8 @@ def subject() -> None:
     """Find what all nodes hold about a person, across all agents.
 
     Requires the admin or officer role, and finds only what the caller may erase. Another node
-    responds if its `erasure.officer_nodes` includes this one; the rest are listed as not searched.
+    responds if its `erasure.officer_nodes` includes this one; the rest are listed as not searched,
+    and the exit status is then 2.
 
     \b
     Example:
@@ -107,7 +108,10 @@ def subject_search(
         listed = _write_list(node, _given(conditions), output, force=force)
     else:
         listed = _show(node, _given(conditions), as_json)
-    print_lines(_left_out(listed), err=True)
+    left_out = _left_out(listed)
+    if not as_json or output or add:
+        print_lines(left_out, err=True)
+    exit_if_open(bool(left_out))
 
 
 @subject.command("report")
@@ -137,13 +141,11 @@ def subject_report(node: Node, as_json: bool, **conditions: Any) -> None:
             listed.nodes[member["node_id"]] = _node_line(member, error)
     if as_json:
         print_json({"nodes": reports, "not_searched": listed.not_searched})
-        return
-    for number, report in enumerate(reports):
-        if number:
-            click.echo("")
-        print_lines(subject_lines(report))
-    click.echo("")
-    print_lines(_left_out(listed) or ["All nodes were searched."])
+    else:
+        for report in reports:
+            print_lines([*subject_lines(report), ""])
+        print_lines(_left_out(listed) or ["All nodes were searched."])
+    exit_if_open(bool(_left_out(listed)))
 
 
 @subject.command("copy")
@@ -186,7 +188,7 @@ def _show(node: Node, wanted: dict[str, Any], as_json: bool) -> SubjectList:
     has_more = len(found) > SHOWN
     if as_json:
         print_json({"memories": rows, "nodes": [*listed.nodes.values()], "more": has_more})
-        return SubjectList()
+        return listed
     table(
         ("id", "agent", "project", "found by", "text"),
         [

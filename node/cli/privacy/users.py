@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import click
 
@@ -14,8 +14,8 @@ from node.cli.command_group import CommandGroup, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import new_file
 from node.cli.privacy.holdings import NO_USER_DATA, user_lines
-from node.cli.privacy.other_nodes import print_outcomes, request_option, save_copy
-from node.cli.privacy.user_options import AGENT_OF_USER, PROJECT_OF_USER, USER_ID, user_options
+from node.cli.privacy.other_nodes import exit_if_open, print_outcomes, request_option, save_copy
+from node.cli.privacy.user_options import user_options
 from node.cli.progress import shown_progress
 from node.cli.terminal import (
     age,
@@ -38,6 +38,9 @@ def user() -> None:
     """List or find end users, and report, export or restrict their data.
 
     A list or a report covers this node. To delete the data, use `mnemesh erase user`.
+
+    Without --agent, --project or --all-agents, a command takes the one project or agent that has
+    the id, on this node or on a member. If unrelated ones have it, it lists them and does nothing.
 
     \b
     Example:
@@ -104,20 +107,28 @@ def user_find(found: Answer) -> None:
 
 
 @user.command()
-@calls(Api.report_user, user_id=USER_ID, agent_id=AGENT_OF_USER, project=PROJECT_OF_USER)
-def report(found: Answer) -> None:
+@user_options
+@json_option
+@with_node
+def report(node: Node, as_json: bool, **request: Any) -> None:
     """Show what is stored for the user ID, who may read it, and their erasures.
 
     The report has counts and dates, but no memory text. Its proof lets the person check that a
-    certificate is about them: `mnemesh verify --user ID PROOF`.
+    certificate is about them: `mnemesh verify --user ID PROOF`. The exit status is 2 if another
+    node may have data for the user and could not be checked.
 
     \b
     Example:
       mnemesh user report ann@example.org --agent support
     """
-    print_lines(user_lines(found))
-    if others := found["other_agents"]:
-        click.echo(safe(f"\nOther agents with data for this user: {', '.join(others)}"))
+    found = node.call_long(Api.report_user, **request)
+    if as_json:
+        print_json(found)
+    else:
+        print_lines(user_lines(found))
+        if others := found["other_agents"]:
+            click.echo(safe(f"\nOther agents with data for this user: {', '.join(others)}"))
+    exit_if_open(bool(found["unread"]))
 
 
 @user.command()
@@ -136,8 +147,9 @@ def report(found: Answer) -> None:
 def export(node: Node, output: Path | None, force: bool, all_agents: bool, **request: Any) -> None:
     """Write everything that is stored for the user ID, for an access request.
 
-    It reads every node whose `erasure.officer_nodes` includes this one, and names the others. Give
-    the person a ZIP file, which has a page in plain words beside the JSON lines.
+    It reads every node whose `erasure.officer_nodes` includes this one. If another may have data,
+    the command names it and exits with status 2. Give the person a ZIP file, which has a page in
+    plain words beside the JSON lines.
 
     In the lines, the memories come first, private and restricted ones too; `mnemesh import` reads
     them. Then follow the other records that an erasure would delete, such as deleted memories,
@@ -145,7 +157,7 @@ def export(node: Node, output: Path | None, force: bool, all_agents: bool, **req
 
     \b
     Examples:
-      mnemesh user export ann@example.org --all-agents -o ann.zip
+      mnemesh user export ann@example.org -o ann.zip
       mnemesh user export ann@example.org --agent support -o ann.jsonl
     """
     _choose_agents(node, request, all_agents)
@@ -157,16 +169,17 @@ def export(node: Node, output: Path | None, force: bool, all_agents: bool, **req
     else:
         with new_file(output, force=force) as file:
             counts = _collect(node, request, lambda line: file.write(f"{line}\n".encode()))
-        others = "1 other record" if counts[1] == 1 else f"{counts[1]:,} other records"
-        click.echo(f"{memory_count(counts[0])} and {others} in {output}", err=True)
+        others = "1 other record" if counts.records == 1 else f"{counts.records:,} other records"
+        click.echo(f"{memory_count(counts.memories)} and {others} in {output}", err=True)
     if not any(counts):
         click.echo(NO_USER_DATA, err=True)
+    exit_if_open(counts.unread_nodes > 0)
 
 
 def _choose_agents(node: Node, request: dict[str, Any], all_agents: bool) -> None:
     """Set the field `all_agents`, or else say which agents are left out of a request's answer."""
     request["all_agents"] = all_agents or None
-    if all_agents or request["subject_request"] is None:
+    if request["subject_request"] is None or not (request["agent_id"] or request["project"]):
         return
     user = {name: request[name] for name in ("user_id", "agent_id", "project")}
     if others := node.call_long(Api.report_user, **user)["other_agents"]:
@@ -174,10 +187,14 @@ def _choose_agents(node: Node, request: dict[str, Any], all_agents: bool) -> Non
         print_lines([left_out], err=True)
 
 
-def _collect(
-    node: Node, request: dict[str, Any], write: Callable[[str], object]
-) -> tuple[int, int]:
-    """Write the lines, and name the nodes that were not read. Counts memories and other records."""
+class _Counts(NamedTuple):
+    memories: int
+    records: int
+    unread_nodes: int
+
+
+def _collect(node: Node, request: dict[str, Any], write: Callable[[str], object]) -> _Counts:
+    """Write the lines, and name the nodes that were not read."""
     memories = 0
     records = 0
     missing = []
@@ -192,7 +209,7 @@ def _collect(
             else:
                 memories += 1
     print_lines(missing, err=True)
-    return memories, records
+    return _Counts(memories, records, len(missing))
 
 
 @user.command()

@@ -47,21 +47,35 @@ class Collection:
     """Call `begin` first. A member that fails is left out from then on, but this node raises."""
 
     def __init__(
-        self, call: Call, asked: Mapping[NodeId, TextFilter], unasked: Mapping[NodeId, str]
+        self, call: Call, asked: Mapping[NodeId, TextFilter], unasked: Mapping[NodeId, str | None]
     ):
-        """`unasked` has the nodes that may have more, each with the reason."""
+        """`unasked` has the nodes that may have more, each with the reason; None if not."""
         self._call = call
         self._desk = OfficersDesk(call.services)
-        self._unasked = unasked
+        self._unasked = {**unasked}
         self.sources = [Source(node_id, whose) for node_id, whose in asked.items()]
         self._entries: list[tuple[Entry, Source]] = []
+        self.read_count = 0
+        """The number of texts that `texts` has given the last time."""
 
     @property
-    def count(self) -> int:
-        return len(self._entries)
+    def is_empty(self) -> bool:
+        """Whether no node has listed a text."""
+        return not self._entries
 
-    def count_of(self, section: Section) -> int:
-        return sum(entry.section == section for entry, _ in self._entries)
+    @property
+    def sections(self) -> set[Section]:
+        """Those with texts that can still be read."""
+        return {entry.section for entry, source in self._entries if not source.has_failed}
+
+    @property
+    def failed(self) -> list[NodeId]:
+        return [each.node_id for each in self.sources if each.has_failed]
+
+    def leave_out(self, members: Sequence[NodeId]) -> None:
+        """Count failed members as read, since they are known to have nothing."""
+        self.sources = [each for each in self.sources if each.node_id not in members]
+        self._unasked |= dict.fromkeys(members)
 
     @property
     def nodes(self) -> list[NodeReached]:
@@ -87,13 +101,16 @@ class Collection:
 
     async def texts(self) -> AsyncGenerator[list[tuple[Entry, Text, str]]]:
         """Each text with its entry and the name of its agent, in order."""
+        self.read_count = 0
         for batch in self._batches():
             found = {}
             for source, whose in _by_source(batch).items():
                 if answer := await self._ask(source, asks.ReadTexts(whose), asks.Texts):
                     for text in answer.texts:
                         found[source, text.id] = text, answer.agents.get(text.agent_id, "unknown")
-            yield [(entry, *found[of, entry.id]) for entry, of in batch if (of, entry.id) in found]
+            read = [(entry, *found[of, entry.id]) for entry, of in batch if (of, entry.id) in found]
+            self.read_count += len(read)
+            yield read
 
     async def memory_lines(self) -> AsyncGenerator[bytes]:
         """The lines for the memories that have neither a source nor a history."""

@@ -24,18 +24,19 @@ from node.memory.operations.exports import ExportLine
 from node.privacy import copy_page
 from node.privacy.mentions import Mentions
 from node.privacy.operations import reach
-from node.privacy.operations.collection import SECTIONS, Collection
+from node.privacy.operations.collection import Collection
 from node.privacy.operations.names import node_names
 from node.privacy.operations.reach import MAX_LISTED, MatchesAt, NodeReached
 from node.privacy.operations.user_lines import UserRecord
-from node.privacy.operations.users import ExportUserInput, owner_of
+from node.privacy.operations.user_places import find_places
+from node.privacy.operations.users import ExportUserInput, coverage_of
 from node.privacy.zip_stream import ZipStream
 from storage.errors import InvalidInput
-from storage.model import id_text
+from storage.model import NodeId, id_text
 from storage.rows.mesh import former_members
 from storage.rows.privacy.personal_texts import Entry, Text, TextFilter
+from storage.rows.privacy.subject_requests import EXPORT
 
-STEP: Final = "export"
 REVOKED: Final = "it was revoked from the project; see `mnemesh project wiped`"
 MAX_NODES: Final = 1_000
 MAX_WORDS: Final = 1_000
@@ -47,8 +48,8 @@ Stream = AsyncGenerator[bytes]
 class CopyUserInput(ExportUserInput):
     """A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
 
-    `subject_request` is the number of a request in the register, which then has the nodes that
-    were not read as `missing_nodes`.
+    If an officer names no scope, it is the `default` of `locate_user`. `subject_request` is the
+    number of a request in the register, which then records the export and the nodes that it missed.
     """
 
     subject_request: SequenceNumber = None
@@ -139,19 +140,25 @@ async def copy_matches(call: Call, given: CopyMatchesInput) -> Reply[bytes]:
 async def _of_user(call: Call, given: CopyUserInput) -> _Job:
     services = call.services
     own = services.local.node_id
-    whose = TextFilter(given.user_id, await owner_of(call, given))
+    owner, places = await coverage_of(call, given)
     await reach.check_request(call, given.subject_request)
-    homes = reach.homes_of(call, whose.owner)
-    is_own_agent = whose.owner is not None and services.local.keys.has_agent(whose.owner.id)
+    whose = TextFilter(given.user_id, owner)
+    homes = reach.homes_of(call, owner)
+    is_own_agent = owner is not None and services.local.keys.has_agent(owner.id)
     known = services.access.current.projects
-    projects = (
-        [] if is_own_agent else [known[each] for each in reach.projects_of(call, whose.owner)]
-    )
+    projects = [] if is_own_agent else [known[each] for each in reach.projects_of(call, owner)]
     former = await services.db.read(former_members.unwiped, projects, own)
-    unasked = {each.node_id: REVOKED for each in former}
+    unasked: dict[NodeId, str | None] = {each.node_id: REVOKED for each in former}
+    if places is not None:  # the scope stands for all agents, so it depends on every member
+        others = {*reach.members_of(call, None)} - {*homes}
+        unasked |= {each: places.unread.get(each) for each in others}
     collection = Collection(call, dict.fromkeys([own, *homes], whose), unasked)
     await collection.begin()
-    return _Job(call, collection, whose, given.subject_request)
+    if collection.failed:  # a member that lets nobody read it still says whether it has the id
+        answered = places or await find_places(call, given.user_id, owner)
+        collection.leave_out([x for x in collection.failed if answered.has_nothing(x, owner)])
+    step_for = whose if places is None else TextFilter(given.user_id)
+    return _Job(call, collection, step_for, given.subject_request)
 
 
 class _Job(msgspec.Struct, frozen=True):
@@ -170,7 +177,15 @@ class _Job(msgspec.Struct, frozen=True):
             async for piece in pieces:
                 if piece:
                     yield piece
-        await reach.note_step(self.call, self.request, STEP, self.whose, self.collection.nodes)
+        collection = self.collection
+        await reach.note_step(
+            self.call,
+            self.request,
+            EXPORT,
+            self.whose,
+            collection.nodes,
+            is_empty=collection.is_empty,
+        )
 
     async def user_lines(self) -> Stream:
         async for lines in self.collection.memory_lines():
@@ -210,15 +225,14 @@ class _Job(msgspec.Struct, frozen=True):
         async for piece in archive.member(copy_page.PAGE_NAME, self._page()):
             yield piece
         reasons = map(_not_read, self._missing())
-        yield archive.end("\n".join([f"{self.collection.count} texts", *reasons]))
+        yield archive.end("\n".join([f"{self.collection.read_count} texts", *reasons]))
 
     async def _page(self) -> Stream:
         collection = self.collection
         user_id = self.whose.user_id
-        counts = {section: collection.count_of(section) for section in SECTIONS}
         now = self.call.services.local.wall()
         missing_at_first = [each.name for each in self._missing()]
-        yield copy_page.beginning(user_id, now, counts, missing_at_first).encode()
+        yield copy_page.beginning(user_id, now, collection.sections, missing_at_first).encode()
         writer = copy_page.TextWriter(user_id)
         async for texts in self._texts():
             yield (await trio.to_thread.run_sync(writer.write, texts)).encode(errors="replace")

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Annotated, Any, ClassVar, Final
 
+import trio
 from msgspec import UNSET, structs
 from pydantic import Field
 
@@ -31,16 +32,20 @@ from node.api.inputs import (
 from node.api.operation import Call, operation
 from node.api.results import CursorPage, Omittable, Result, Time, UsedLimit
 from node.api.route import TEXT, Reply, Route
-from node.privacy.answer_letter import RequestFile, letter
+from node.privacy.answer_letter import NO_DATA, letter
+from node.privacy.operations import reach
 from node.privacy.operations.erasures import READERS, find_request
 from node.privacy.operations.holds import Label
 from node.privacy.operations.leftovers import checked_again
-from node.privacy.operations.names import node_names
+from node.privacy.operations.names import node_labels
+from node.privacy.request_state import NextStep, OpenStep, RequestFile
 from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput
 from storage.identity.clock import is_future
-from storage.model import iso_time
+from storage.model import NodeId, ScopeKind, iso_time
 from storage.postgres.pool import Tx
+from storage.rows.deletion import erasures
+from storage.rows.mesh import former_members
 from storage.rows.privacy import subject_requests
 from storage.rows.privacy.subject_requests import SubjectRequest
 
@@ -107,8 +112,19 @@ class ChangeRequestInput(RequestNumber):
     refusal_ground: Annotated[str, described(enum=sorted(REFUSALS))] | None = None
 
 
+class OpenStepInfo(Result):
+    """What is missing from a step that was taken, and the names of the nodes concerned."""
+
+    step: OpenStep
+    nodes: list[str]
+
+
 class RequestFields(Result, kw_only=True):
-    """A data subject request; `decision` is null until it is answered."""
+    """A data subject request; `decision` is null until it is answered.
+
+    The steps that were taken for it are complete if `open_steps` is empty. Only `get_request` asks
+    the nodes what an erased user has left, so elsewhere the `next_step` can be to `check` that.
+    """
 
     request: int
     reference: str
@@ -121,6 +137,10 @@ class RequestFields(Result, kw_only=True):
     refusal_ground: str | None
     decided_at: Time | None
     missing_nodes: Omittable[list[str]] = UNSET  # that an export or a restriction did not reach
+    next_step: NextStep
+    open_steps: list[OpenStepInfo]
+    not_searched: Omittable[list[str]] = UNSET  # the nodes that its erased matches have missed
+    same_reference: Omittable[list[int]] = UNSET  # the other requests with this reference
 
 
 class RequestInfo(RequestFields):
@@ -151,14 +171,12 @@ class RequestPage(CursorPage):
     limit: UsedLimit = UNSET
 
 
-def _missing_nodes(call: Call, request: SubjectRequest) -> list[str]:
-    if not request.unreached:
-        return []
-    names = node_names(call.services)
-    return sorted(names.get(each, each[:8]) for each in request.missing_nodes)
-
-
-def _request_info(call: Call, request: SubjectRequest) -> RequestInfo:
+async def _request_info(call: Call, found: RequestFile) -> RequestInfo:
+    services = call.services
+    request = found.request
+    missing = {gap.node_id for gap in request.gaps}.difference(found.gone)
+    open_steps = found.open_steps().items()
+    namesakes = await services.db.read(subject_requests.with_reference, request.reference)
     return RequestInfo(
         request=request.number,
         reference=request.reference,
@@ -170,7 +188,11 @@ def _request_info(call: Call, request: SubjectRequest) -> RequestInfo:
         decision=request.decision,
         refusal_ground=request.refusal_ground,
         decided_at=iso_time(request.decided_at),
-        missing_nodes=_missing_nodes(call, request) or UNSET,
+        missing_nodes=node_labels(services, missing) or UNSET,
+        next_step=found.next_step(),
+        open_steps=[OpenStepInfo(step, node_labels(services, nodes)) for step, nodes in open_steps],
+        not_searched=node_labels(services, found.unsearched) or UNSET,
+        same_reference=[each for each in namesakes if each != request.number] or UNSET,
         erasures=list(request.erasures),
     )
 
@@ -183,9 +205,10 @@ async def add_request(call: Call, given: NewRequestInput) -> RequestInfo:
     now = call.services.local.wall()
     received = given.received or now
     if is_future(received, now):
-        raise InvalidInput("received is in the future")
+        raise InvalidInput("the day on which the request was received is in the future")
     checked = now if given.identity_checked else None
-    return _request_info(call, await call.services.db.transact(_add, given, received, checked))
+    added = await call.services.db.transact(_add, given, received, checked)
+    return await _request_info(call, await _read_file(call, added))
 
 
 @operation(READERS, Route("GET", "/api/requests"))
@@ -195,15 +218,14 @@ async def list_requests(call: Call, given: RequestListInput) -> RequestPage:
         subject_requests.page, answered=given.answered, before=given.cursor, limit=given.limit
     )
     cursor = str(rows[-1].number) if len(rows) == given.limit else UNSET
-    return RequestPage(
-        [_request_info(call, each) for each in rows], given.limit, next_cursor=cursor
-    )
+    listed = [await _request_info(call, await _read_file(call, each)) for each in rows]
+    return RequestPage(listed, given.limit, next_cursor=cursor)
 
 
 @operation(READERS, Route("GET", "/api/requests/{id}"))
 async def get_request(call: Call, given: RequestNumber) -> RequestDetails:
     """A request, and the state of the erasures for it."""
-    found = await _read_file(call, given)
+    found = await _checked_file(call, given.id)
     states = [
         ErasureState(
             erasure_id=erasure_id,
@@ -213,7 +235,7 @@ async def get_request(call: Call, given: RequestNumber) -> RequestDetails:
         )
         for erasure_id, each in zip(found.request.erasures, found.erasures, strict=True)
     ]
-    fields = structs.asdict(_request_info(call, found.request))
+    fields = structs.asdict(await _request_info(call, found))
     fields["erasures"] = states
     return RequestDetails(**fields)
 
@@ -221,37 +243,89 @@ async def get_request(call: Call, given: RequestNumber) -> RequestDetails:
 @operation(READERS, Route("GET", "/api/requests/{id}/letter", answers=(TEXT,)))
 async def request_letter(call: Call, given: RequestNumber) -> Reply[bytes]:
     """The letter to the person, as text to complete: receipt, extension or answer."""
-    found = await _read_file(call, given)
-    if found.erasures:
-        checked = await checked_again(call, found.erasures[0], found.request.erasures)
-        found = structs.replace(found, leftover_causes=checked.leftover_causes)
-    text = letter(found, call.services.local.wall())
+    text = letter(await _checked_file(call, given.id), call.services.local.wall())
     return Reply(raw=text.encode("utf-8"), media_type=TEXT)
 
 
-async def _read_file(call: Call, given: RequestNumber) -> RequestFile:
-    found = await call.services.db.read(find_request, given.id)
-    statuses = [await requests.status(call.services.erasure, one) for one in found.erasures]
+async def _read_file(call: Call, request: SubjectRequest) -> RequestFile:
+    """What this node has recorded for a request."""
+    statuses = [await requests.status(call.services.erasure, one) for one in request.erasures]
     own = call.services.local.node_id
     read = call.services.db.read
-    held = [await read(bundle.is_held_by_peers, own, one) for one in found.erasures]
-    return RequestFile(found, statuses, any(held))
+    held = [await read(bundle.is_held_by_peers, own, one) for one in request.erasures]
+    unsearched = await read(_unsearched, request) if request.erasures else ()
+    gone = await _gone(call, request)
+    return RequestFile(request, statuses, any(held), own, unsearched=unsearched, gone=gone)
+
+
+async def _checked_file(call: Call, number: int) -> RequestFile:
+    """The same, with what the nodes have now for a user who was erased for it."""
+    found = await _read_file(call, await call.services.db.read(find_request, number))
+    if not found.erasures:
+        return found
+    checked = await checked_again(call, found.erasures[0], found.request.erasures)
+    return structs.replace(found, leftovers=checked.leftovers or ())
+
+
+async def _unsearched(tx: Tx, request: SubjectRequest) -> set[NodeId]:
+    """The nodes that every erased list of matches has missed."""
+    rows = filter(None, [await erasures.get(tx, one) for one in request.erasures])
+    missed = [{*x.config.get("not_searched", ())} for x in rows if x.kind == ScopeKind.SELECTION]
+    return {*map(bytes.fromhex, set.intersection(*missed))} if missed else set()
+
+
+async def _gone(call: Call, request: SubjectRequest) -> set[NodeId]:
+    """The nodes that a step has missed, and that have left and were declared wiped since."""
+    services = call.services
+    access = services.access.current
+    left = {gap.node_id for gap in request.gaps} - access.nodes().keys()
+    if not left:
+        return left
+    own = services.local.node_id
+    unwiped = await services.db.read(former_members.unwiped, access.projects.values(), own)
+    return left - {each.node_id for each in unwiped}
 
 
 @operation(Permission.ERASE, Route("POST", "/api/requests/{id}"), rate="erase")
 async def change_request(call: Call, given: ChangeRequestInput) -> RequestInfo:
     """Record that the identity was checked, extend the time, or record the decision."""
     if (given.due_date is None) != (given.extension_reason is None):
-        raise InvalidInput("due_date and extension_reason must be given together")
+        raise InvalidInput("an extension needs both a new due date and a reason")
     if given.decision is not None and given.decision not in DECISIONS:
         raise not_allowed("decision", one_of(DECISIONS), given.decision)
     needs_ground = given.decision not in (None, "granted")
     if needs_ground != (given.refusal_ground is not None):
-        raise InvalidInput("refusal_ground requires the decision partly or refused")
+        raise InvalidInput("the decisions partly and refused need a ground, and no other has one")
     if given.refusal_ground is not None and given.refusal_ground not in REFUSALS:
         raise not_allowed("refusal_ground", one_of(sorted(REFUSALS)), given.refusal_ground)
     now = call.services.local.wall()
-    return _request_info(call, await call.services.db.transact(_change, given, now))
+    if given.refusal_ground == NO_DATA:
+        await _check_all_read(call, await _checked_file(call, given.id))
+    changed = await call.services.db.transact(_change, given, now)
+    return await _request_info(call, await _read_file(call, changed))
+
+
+async def _check_all_read(call: Call, found: RequestFile) -> None:
+    """Raise Conflict unless the person can be told that there is no data.
+
+    A search leaves no record in the register, so without a step all members must be online now.
+    """
+    unread = {one for nodes in found.open_steps().values() for one in nodes}
+
+    async def connect(member: NodeId) -> None:
+        if await call.services.mesh.members.connect(member) is None:
+            unread.add(member)
+
+    if not (found.request.steps or found.erasures):
+        async with trio.open_nursery() as nursery:
+            for member in reach.members_of(call, None):
+                nursery.start_soon(connect, member)
+    if unread:
+        raise Conflict(
+            "the answer cannot be that there is no data, because there may be some on "
+            f"{', '.join(node_labels(call.services, unread))}; look for the person's data again "
+            "once every node can be read"
+        )
 
 
 async def _add(
@@ -293,7 +367,7 @@ def _check_extension(found: SubjectRequest, due: datetime, now: datetime) -> Non
         raise Conflict(f"the request was due on {found.due_at:%Y-%m-%d}; answer it now")
     if not due_day < new_day <= last_day:
         raise InvalidInput(
-            f"due_date must be after {found.due_at:%Y-%m-%d} and no later than "
+            f"the new due date must be after {found.due_at:%Y-%m-%d} and no later than "
             f"{found.last_at:%Y-%m-%d}"
         )
 

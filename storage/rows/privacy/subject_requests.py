@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -17,6 +17,12 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 
 SQL = load("subject_requests")
+EXPORT: Final = "export"
+RESTRICTION: Final = "restriction"
+MATCHES: Final = "matches"
+"""The person of a step for the matches of a search."""
+NOBODY: Final = "nobody"
+"""The person of a step for a user id that has matched nothing, and may have been mistyped."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,10 +43,11 @@ class SubjectRequest:
     last_at: datetime  # the latest date to which `due_at` can be extended
     unreached: Sequence[str] = ()
     """The steps that a node has missed, each as `STEP/NODE` with the node's id in hex."""
+    steps: Sequence[str] = ()  # the kinds of steps that were taken
 
     @property
-    def missing_nodes(self) -> set[str]:
-        return {Gap.from_text(each).node_id.hex() for each in self.unreached}
+    def gaps(self) -> set[Gap]:
+        return {*map(Gap.from_text, self.unreached)}
 
 
 class WaitingRequest(msgspec.Struct, frozen=True):
@@ -134,14 +141,17 @@ async def add_erasure(tx: Tx, number: int, erasure_id: str) -> None:
 class Step(NamedTuple):
     """An export or a restriction that was made for a request."""
 
-    kind: str
-    person: str  # a short hash of a user id, or `matches` for those of a search
+    kind: str  # EXPORT or RESTRICTION
+    person: str  # a short hash of a user id, MATCHES or NOBODY
     owner: str | None = None  # the start of an agent's or project's id; None for all agents
 
     def covers(self, other: Step) -> bool:
         """Whether this step does all that the other does."""
-        is_alike = self.kind == other.kind and self.person == other.person
-        return is_alike and self.owner in (None, other.owner)
+        if self.kind != other.kind:
+            return False
+        if other.person == NOBODY and self.person not in (MATCHES, NOBODY):
+            return True  # the right id was found since
+        return self.person == other.person and self.owner in (None, other.owner)
 
 
 class Gap(NamedTuple):
@@ -164,17 +174,23 @@ class Gap(NamedTuple):
 async def note_step(
     tx: Tx, number: int, step: Step, *, reached: Container[NodeId], missed: Iterable[NodeId]
 ) -> None:
-    """Record which nodes a step has missed, and close the gaps that it has made up for."""
+    """Record a step with the nodes that it has missed, and close the gaps that it makes up for."""
     request = await get(tx, number, lock=True)
     if request is None:
         return
-    gaps = {*map(Gap.from_text, request.unreached)}
+    gaps = request.gaps
     closed = {gap for gap in gaps if step.covers(gap.step) and gap.node_id in reached}
     opened = {Gap(step, node_id) for node_id in missed}
     unreached = {gap.to_text() for gap in (gaps - closed) | opened}
-    if unreached != {*request.unreached}:
-        await tx.execute(SQL.set_unreached, number=number, unreached=sorted(unreached))
+    if unreached != {*request.unreached} or step.kind not in request.steps:
+        steps = sorted({*request.steps, step.kind})
+        await tx.execute(SQL.set_steps, number=number, steps=steps, unreached=sorted(unreached))
         await _log(tx, number)
+
+
+async def with_reference(tx: Tx, reference: str) -> list[int]:
+    """The numbers of the requests with this reference, answered or not."""
+    return [row["number"] for row in await tx.fetch(SQL.with_reference, reference=reference)]
 
 
 async def waiting(tx: Tx, now: datetime, limit: int) -> list[WaitingRequest]:

@@ -11,7 +11,7 @@ RETURNING number;
 -- Insert or replace a request from the log. If its number is that of another request, it takes the
 -- number that it got before, or else a new one.
 INSERT INTO subject_requests (number, reference, basis, received_at, due_at, identity_checked_at, extension_reason,
-                              decision, refusal_ground, decided_at, erasures, unreached)
+                              decision, refusal_ground, decided_at, erasures, unreached, steps)
 OVERRIDING SYSTEM VALUE
 SELECT CASE WHEN NOT EXISTS (SELECT FROM subject_requests WHERE number = :number::bigint
                              AND (reference, received_at) <> (:reference::text, :received_at::timestamptz))
@@ -21,12 +21,12 @@ SELECT CASE WHEN NOT EXISTS (SELECT FROM subject_requests WHERE number = :number
                           nextval('subject_requests_number_seq')) END,
        :reference::text, :basis::text, :received_at::timestamptz, :due_at::timestamptz, :identity_checked_at::timestamptz,
        :extension_reason::text, :decision::text, :refusal_ground::text, :decided_at::timestamptz, :erasures::text[],
-       :unreached::text[]
+       :unreached::text[], :steps::text[]
 ON CONFLICT (number) DO UPDATE SET
     due_at = excluded.due_at, identity_checked_at = excluded.identity_checked_at,
     extension_reason = excluded.extension_reason, decision = excluded.decision,
     refusal_ground = excluded.refusal_ground, decided_at = excluded.decided_at, erasures = excluded.erasures,
-    unreached = excluded.unreached;
+    unreached = excluded.unreached, steps = excluded.steps;
 
 -- name: skip_used_numbers
 -- Continue the numbers after the highest one.
@@ -41,7 +41,7 @@ SELECT FROM subject_requests WHERE number = :number FOR UPDATE;
 -- Requests, newest first: the one with `number`, or those below `before`; answered ones only with
 -- `answered`. `last_at` is the latest date to which `due_at` can be extended.
 SELECT number, reference, basis, received_at, due_at, identity_checked_at, extension_reason, decision,
-       refusal_ground, decided_at, erasures, unreached,
+       refusal_ground, decided_at, erasures, unreached, steps,
        (received_at AT TIME ZONE 'UTC' + interval '3 months') AT TIME ZONE 'UTC' AS last_at
 FROM subject_requests
 WHERE (:number::bigint IS NULL OR number = :number) AND (:answered OR decided_at IS NULL)
@@ -66,9 +66,13 @@ WHERE number = :number;
 UPDATE subject_requests SET erasures = erasures || :erasure_id::text
 WHERE number = :number AND NOT :erasure_id::text = ANY (erasures) RETURNING true;
 
--- name: set_unreached
--- Record which nodes have missed a step.
-UPDATE subject_requests SET unreached = :unreached WHERE number = :number;
+-- name: set_steps
+-- Record which kinds of steps were taken, and which nodes have missed one.
+UPDATE subject_requests SET steps = :steps, unreached = :unreached WHERE number = :number;
+
+-- name: with_reference
+-- The requests with a reference, oldest first.
+SELECT number FROM subject_requests WHERE reference = :reference ORDER BY number;
 
 -- name: references_of
 -- The references of the requests that these erasures fulfil, oldest request first.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import json
 import zipfile
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -20,21 +19,11 @@ from storage.rows.privacy import data_subjects
 from storage.rows.privacy.personal_texts import TextFilter
 from storage.users import is_user_record
 from tests.support.mesh import MeshNode, Town, until
-from tests.support.operation_calls import call
+from tests.support.officer_calls import allow, call, note
 
 pytestmark = pytest.mark.slow
 
 SHIPS = "ships harbour crane"
-
-
-async def note(node: MeshNode, agent: str, text: str, **fields: Any) -> str:
-    fields = {"user_id": "cara"} | fields
-    return str((await call(node, "remember", agent_id=agent, content=text, **fields))["id"])
-
-
-def allow(node: MeshNode, officers: MeshNode) -> None:
-    context = node.mesh.replica.erasure
-    context.settings = replace(context.settings, officer_nodes=frozenset([officers.id]))
 
 
 def missed(answer: dict[str, Any]) -> list[str]:

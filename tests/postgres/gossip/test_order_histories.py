@@ -20,7 +20,7 @@ from storage.rows.privacy import orders
 from storage.user_scope import user_digest
 from tests.support.ageing import AgeingMesh, Image, Member
 from tests.support.mesh import until
-from tests.support.operation_calls import call
+from tests.support.officer_calls import call
 from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.slow

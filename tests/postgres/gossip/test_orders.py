@@ -17,7 +17,7 @@ from storage.rows.privacy.holds import HoldFacts
 from storage.user_scope import UserScope
 from tests.support.ageing import AgeingMesh, Member
 from tests.support.mesh import until
-from tests.support.operation_calls import call
+from tests.support.officer_calls import call
 
 pytestmark = pytest.mark.slow
 

@@ -11,6 +11,7 @@ import pytest
 
 from erasure.issue import CARE_OF_BACKUPS
 from erasure.offline.glossary import DATA_MAY_BE_LEFT, EXACT_IDS
+from storage.postgres.database_errors import ServerStopped
 from tests.support.commands import run
 from tests.support.erasure_nodes import predicate
 from tests.support.services import Edge, edge, served
@@ -49,9 +50,56 @@ async def test_the_exact_id_is_found_before_its_other_spellings(shop: Edge) -> N
         assert [one["user_id"] for one in answer["users"]] == [typed, other]
 
 
-async def test_an_officer_who_names_no_agent_is_told_the_option(shop: Edge) -> None:
-    result = await run(shop, "user", "report", ANN, "--token", shop.token("officer"))
-    assert "agent_id is required (name the agent with --agent)" in result.output
+@pytest.mark.parametrize("command", [("user", "export"), ("erase", "user", "--yes")])
+async def test_an_id_of_unrelated_agents_needs_a_choice(shop: Edge, command) -> None:
+    result = await run(shop, *command, ANN, "--token", shop.token("officer"))
+    assert result.exit_code in (1, 3)
+    options = result.output.rpartition("(")[2].rstrip(")\n").split(", ")
+    assert sorted(options) == ["--agent sales", "--agent support", "--all-agents"]
+    refused = (await shop.post("/api/users/report", {"user_id": ANN})).json()
+    assert refused["code"] == "user_ambiguous"
+    assert sorted(each["key"] for each in refused["choices"]) == ["sales", "support"]
+    assert await texts(shop, ANN) == ["Ann wrote to support"]
+
+
+async def test_the_one_agent_that_has_the_id_is_taken_unless_the_token_has_a_scope(
+    shop: Edge,
+) -> None:
+    await remember(shop, BOB, "Bob likes tea")
+    assert "Bob likes tea" in await as_officer(shop, "user", "export", BOB)
+    of_sales = await run(
+        shop, "user", "export", BOB, "--token", shop.token("officer", {"agent": "sales"})
+    )
+    assert (of_sales.exit_code, "Nothing was found" in of_sales.output) == (0, True)
+    assert "the agent support" in await as_officer(shop, "erase", "user", BOB, "--yes")
+    assert await texts(shop, BOB) == []
+
+
+async def test_status_2_says_that_a_node_was_not_read(shop: Edge, tmp_path: Path) -> None:
+    await ok(shop, "/api/projects", {"name": "team"})
+    lost = await revoke_a_node(shop, "team", tmp_path)
+    add = ("request", "add", "case 7", "--basis", "gdpr-15", "--received", "2026-07-30")
+    await run(shop, *add, "--identity-checked")
+    for output in ((), ("-o", str(tmp_path / "bob.zip"))):
+        result = await run(shop, "user", "export", BOB, "--request", "1", *output)
+        assert (result.exit_code, "Nothing was found" in result.output) == (2, False)
+    assert (await run(shop, "request", "show", "1")).exit_code == 2
+    assert "export again" in (await run(shop, "request", "list")).output
+    await run(shop, "project", "wiped", "team", lost)
+    shown = await run(shop, "request", "show", "1")
+    assert (shown.exit_code, "record the answer" in shown.output) == (0, True)
+    again = await run(shop, *add)
+    assert "same reference request 1" in " ".join(again.output.split())
+
+
+async def test_an_interrupted_erasure_says_how_to_find_out(shop: Edge, monkeypatch) -> None:
+    async def lose_database(*_: Any, **__: Any) -> None:
+        raise ServerStopped(sqlstate="57P01")
+
+    monkeypatch.setattr("node.privacy.operations.users.await_erasures", lose_database)
+    result = await run(shop, "erase", "user", ANN, "--agent", "support", "--yes")
+    assert "`mnemesh erasure list` shows it" in result.output
+    assert (result.exit_code, "sqlstate" in result.output) == (1, False)
 
 
 async def test_an_officer_finds_agents_and_users_but_cannot_recall(shop: Edge) -> None:
@@ -157,7 +205,7 @@ async def test_every_answer_names_a_revoked_node_instead_of_the_spelling(
     assert (lost in page, EXACT_IDS in page) == (True, False)
     await ok(shop, "/api/requests/1", {"decision": "granted"})
     letter = " ".join((await shop.get("/api/requests/1/letter")).text.split())
-    assert "A revoked node could not be searched" in letter
+    assert "A node could not be searched" in letter
     assert "spelling" not in letter
 
     assert (await run(shop, "project", "wiped", "team", lost)).output == f"wiped  {lost}\n"

@@ -11,8 +11,9 @@ import pytest
 from erasure import driver
 from erasure.requests import ErasureStatus
 from node.monitoring.gauges import measure
-from node.privacy.answer_letter import RequestFile, letter
+from node.privacy.answer_letter import letter
 from node.privacy.operations.erasures import find_request
+from node.privacy.request_state import RequestFile
 from storage.model import id_text
 from tests.support.erasure_nodes import predicate
 from tests.support.services import Edge, edge
@@ -52,7 +53,7 @@ async def test_a_request_is_due_in_a_month_and_named_after_four_fifths_of_it(edg
 
     last = edge.services.local.wall().replace(month=1, year=2031).isoformat()
     status, error = await change(edge, 2, due_date=last, extension_reason="many archives")
-    assert (status, "due_date must be after" in error) == (400, True)
+    assert (status, "the new due date must be after" in error) == (400, True)
     later = edge.services.local.wall().timestamp() + 30 * 86_400
     due = edge.services.local.wall().fromtimestamp(later, tz=edge.world.now[0].tzinfo).isoformat()
     assert await change(edge, 2, due_date=due, extension_reason="many archives") == (200, "")

@@ -7,7 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.privacy.answer_letter import RequestFile, _paragraphs
+from node.privacy.answer_letter import _paragraphs
+from node.privacy.request_state import RequestFile
 from storage.rows.privacy.subject_requests import SubjectRequest
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

@@ -1,0 +1,109 @@
+"""What a data subject request has left open, and what comes next. No IO.
+
+The page, the commands and the letter all take a request's state from here, so they agree.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final, Literal, get_args
+
+import msgspec
+
+from erasure.erasure_context import State, reached
+from erasure.issue import FINAL
+from erasure.offline.schema import BASES
+from erasure.requests import ErasureStatus, Leftover, LeftoverCause
+from storage.model import NodeId, ScopeKind
+from storage.rows.privacy.subject_requests import EXPORT, RESTRICTION, SubjectRequest
+
+OpenStep = Literal[
+    "export_again", "await_restriction", "erase_rest", "await_erasure", "ask_operator"
+]
+"""What makes up for a step that has not covered every node."""
+NextStep = Literal[
+    "identity",
+    "export",
+    "restrict",
+    "correct",
+    "erase",
+    OpenStep,
+    "search_again",
+    "check",
+    "answer",
+    "send",
+]
+_AFTER_GAP: Final[Mapping[str, OpenStep]] = {
+    EXPORT: "export_again",
+    RESTRICTION: "await_restriction",
+}
+_AFTER_LEFTOVER: Final[Mapping[LeftoverCause, OpenStep]] = {
+    "stored": "erase_rest",
+    "running": "await_erasure",
+    "unconfirmed": "await_erasure",
+    "unanswered": "await_erasure",
+    "revoked": "ask_operator",
+    "outdated": "ask_operator",
+    "unseen": "ask_operator",
+}
+"""What a legal hold keeps leaves no step open: the letter gives the ground for it."""
+_ASKED_FOR: Final[Mapping[str, tuple[str, NextStep]]] = {
+    "gdpr-15": (EXPORT, "export"),
+    "gdpr-20": (EXPORT, "export"),
+    "gdpr-18": (RESTRICTION, "restrict"),
+    "gdpr-21": (RESTRICTION, "restrict"),
+}
+"""By legal basis, the kind of step that fulfils a request, and the next step until it is taken."""
+
+
+class RequestFile(msgspec.Struct, frozen=True):
+    """A request with the erasures that were made for it."""
+
+    request: SubjectRequest
+    erasures: Sequence[ErasureStatus]
+    is_held_by_peers: bool  # a legal hold keeps records at another node
+    own_node: NodeId = b""
+    leftovers: Sequence[Leftover] | None = None  # of an erased user; None if nobody was asked
+    unsearched: Collection[NodeId] = ()  # the nodes that each erased list of matches has missed
+    gone: Collection[NodeId] = ()  # the nodes that a step has missed, and that were wiped since
+
+    @property
+    def found_nothing(self) -> bool:
+        """Whether there were erasures, and none has found a record."""
+        return bool(self.erasures) and all(each.found_nothing for each in self.erasures)
+
+    def open_steps(self) -> dict[OpenStep, set[NodeId]]:
+        """What is missing from the steps that were taken, the most urgent first, with its nodes."""
+        found: dict[OpenStep, set[NodeId]] = {step: set() for step in get_args(OpenStep)}
+        for gap in self.request.gaps:
+            if gap.node_id not in self.gone:
+                found[_AFTER_GAP[gap.step.kind]].add(gap.node_id)
+        for erasure in self.erasures:
+            if not reached(erasure.state, State.CERTIFIED):
+                found["await_erasure"].add(self.own_node)
+            found["await_erasure"].update(
+                x for x, status in erasure.recipients if status not in FINAL
+            )
+        for each in self.leftovers or ():
+            if step := _AFTER_LEFTOVER.get(each.cause):
+                found[step].add(each.node_id or self.own_node)
+        return {step: nodes for step, nodes in found.items() if nodes}
+
+    def next_step(self) -> NextStep:
+        request = self.request
+        if request.decision is None and request.identity_checked_at is None:
+            return "identity"
+        if request.decision != "refused" and (open_steps := self.open_steps()):
+            return next(iter(open_steps))
+        if request.decision is not None:
+            return "send"
+        if request.basis in _ASKED_FOR:
+            kind, first_step = _ASKED_FOR[request.basis]
+            if kind not in request.steps:
+                return first_step
+        elif not self.erasures:
+            return "erase" if request.basis in BASES else "correct"
+        if self.unsearched:
+            return "search_again"
+        erases_user = any(each.kind == ScopeKind.USER for each in self.erasures)
+        return "check" if erases_user and self.leftovers is None else "answer"

@@ -20,12 +20,8 @@ const pendingOf = (certificate, kind) => certificate.pending.filter((each) => ea
 
 const nameIn = (review, nodeId) => review.nodes.find((each) => each.node_id === nodeId)?.name || short(nodeId);
 
-/** The names of the nodes that have yet to answer one of a request's erasures. */
-export const silentNodes = (review) =>
-  review.erasures.flatMap((each) => each.recipients).filter(({ status }) => !TONES[status]).map((each) => nameIn(review, each.node_id));
-
 /** The names of the nodes that none of the searches behind a request's erasures has covered. */
-export function unsearchedNodes(review) {
+function unsearchedNodes(review) {
   const missed = review.erasures.filter(({ erasure }) => erasure.kind === "selection").map((each) => each.not_searched ?? []);
   return (missed[0] ?? []).filter((id) => missed.every((ids) => ids.includes(id))).map((id) => nameIn(review, id));
 }

@@ -144,8 +144,8 @@ export function localTime() {
 /** The user's date, as date fields have it. */
 export const today = () => localTime().slice(0, 10);
 
-/** A date before today; otherwise nothing, for which the node takes the present. */
-export const earlierDay = (day) => (day && day < today() ? day : undefined);
+/** The day to send for a date field. The node's default is the present, which has the date of UTC. */
+export const dayToSend = (day) => (day && day !== new Date().toISOString().slice(0, 10) ? day : undefined);
 
 /** The days that a date field takes. Without a limit, a browser takes years of six digits. */
 export const ANY_DAY = { min: "1000-01-01", max: "8999-12-31" };

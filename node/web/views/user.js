@@ -32,7 +32,7 @@ function User({ query, scope, me }) {
       <div><h1><bdi>${scope.user}</bdi></h1>
         <p class="quiet">${data && (data.active_at ? html`${U.counts(data)} <${When} at=${data.active_at} />` : U.unknown)}</p></div>
       <p class="row">
-        ${may(me, "erase") && html`<${ExportUser} whose=${{ user_id: scope.user, ...choices.at(-1).fields }} work=${exporting} show=${show} />`}
+        ${may(me, "erase") && html`<${ExportUser} whose=${{ user_id: scope.user }} work=${exporting} show=${show} />`}
         ${(may(me, "erase") || may(me, "forget")) && html`<button class="danger" onClick=${() => ask(true)}>${T.eraseUser.open}</button>`}
       </p>
     </div>

@@ -1,8 +1,9 @@
 /** Erases a user once their id has been typed again, and links to the evidence. */
-import { html, useEffect, useState } from "./vendor/preact.js";
+import { html } from "./vendor/preact.js";
 import { post } from "./api.js";
 import { ErasureForm } from "./erasure_form.js";
-import { Choice, Fault, Marked, isWhole, may, useAnswer } from "./parts.js";
+import { ALL_AGENTS, OwnerChoice, useOwnerChoice } from "./owner_choice.js";
+import { Fault, Marked, isWhole, may, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 import { Panel } from "./work.js";
 
@@ -41,52 +42,41 @@ export const Erased = ({ erasure, me }) => html`<p role="status">${erasure.notic
  * `covers` says whether a choice includes an agent that a search for the user has found.
  */
 export function ownerChoices(me, agents, projects) {
-  const ofAgents = agents.map((name) => ({ label: E.agent(name), fields: { agent_id: name }, covers: (each) => !each.node && each.name === name }));
-  const ofProjects = projects.map((name) => ({ label: E.project(name), fields: { project: name }, covers: (each) => each.project === name }));
-  const ofNode = { label: E.everyAgent, fields: { all_agents: true }, covers: (each) => !each.node };
+  const ofAgents = agents.map((name) => ({ label: T.ownerChoice.agent(name), fields: { agent_id: name }, covers: (each) => !each.node && each.name === name }));
+  const ofProjects = projects.map((name) => ({ label: T.ownerChoice.project(name), fields: { project: name }, covers: (each) => each.project === name }));
+  const ofNode = { ...ALL_AGENTS, covers: (each) => !each.node };
   if (!may(me, "erase")) return ofAgents;
   if (isWhole(me)) return [...ofAgents, ...ofProjects, ofNode];
   return me.claims.scope.project ? ofProjects : ofAgents;
 }
 
-/** The choice that also covers all that an erasure would leave, if there is one. */
-function widerChoice(choices, leftovers = []) {
-  const holders = leftovers.filter(({ cause }) => cause === "stored");
-  const isOfOneProject = (choice) => choice.fields.project && holders.every(({ project }) => project === choice.fields.project);
-  return holders.length > 0 ? choices.find(isOfOneProject) : undefined;
-}
-
 /**
- * The form starts with a choice that leaves nothing, if it finds one, and cannot be sent before it has looked.
+ * The form starts with the choice that covers the user, and asks for their id only once a dry run has found no reason for a refusal.
  * `erased` gets a list with the erasure once it has begun, and the person's id as `names`.
  */
 export function EraseUser({ user, choices, me, answering, erased, cancel }) {
-  const [chosen, choose] = useState(choices[0].label);
-  const { fields } = choices.find((each) => each.label === chosen);
+  const owners = useOwnerChoice(user, choices, me);
+  const { label, fields } = owners.chosen || {};
   const listsUsers = may(me, "erase") || may(me, "all_users");
-  const dryRun = useAnswer(async () => listsUsers && post("/api/erasures/user", { user_id: user, dry_run: true, ...fields }), [user, chosen]);
-  const [isSettled, settle] = useState(choices.length === 1); // whether the officer or the first dry run has chosen
-  useEffect(() => {
-    if (isSettled || dryRun.loading) return;
-    settle(true);
-    const wider = widerChoice(choices, dryRun.data?.leftovers);
-    if (wider) choose(wider.label);
-  }, [dryRun.loading]);
-  const chooseByHand = (label) => {
-    settle(true);
-    choose(label);
-  };
+  const plan = async () => ({ label, ...(listsUsers && await post("/api/erasures/user", { user_id: user, dry_run: true, ...fields })) });
+  const dryRun = useAnswer(async () => label && plan(), [user, label]);
+  const planned = label && dryRun.data?.label === label ? dryRun.data : null;
+  const refusal = planned?.plan?.refusal;
+  const mayAsk = Boolean(planned ? !refusal : label && dryRun.fault);
   const erase = async (request) => {
     const begun = await post("/api/erasures/user", { user_id: user, wait: false, ...fields, ...request });
     erased([begun], { names: [user] });
   };
   return html`<${Panel} title=${E.title}>
-    <p>${E.ask(chosen)} ${fields.all_agents ? E.onlyThisNode : E.onlyThese}</p>
-    <${Leftovers} of=${dryRun.data} />
-    <${OtherSpellings} erasure=${dryRun.data} />
-    <${ErasureForm} me=${me} answering=${answering} names=${[user]} word=${user} label=${E.confirm} isReady=${isSettled} erase=${erase} cancel=${cancel}>
-      ${choices.length > 1 && html`<${Choice} label=${E.whose} value=${chosen} options=${choices.map(({ label }) => [label, label])} change=${chooseByHand} />`}
-    <//>
+    <${OwnerChoice} of=${owners} label=${E.whose} />
+    ${refusal && html`<${Fault} fault=${{ message: E.refused(refusal) }} />`}
     ${dryRun.fault && html`<${Fault} fault=${dryRun.fault} />`}
+    ${!mayAsk && html`<p><button class="plain" onClick=${cancel}>${T.close}</button></p>`}
+    <div hidden=${!mayAsk}>
+      ${mayAsk && html`<p>${E.ask(label)} ${fields.all_agents ? E.onlyWithKey : E.onlyThese}</p>
+        <${Leftovers} of=${planned} />
+        <${OtherSpellings} erasure=${planned} />`}
+      <${ErasureForm} me=${me} answering=${answering} names=${[user]} word=${user} label=${E.confirm} isReady=${mayAsk} erase=${erase} cancel=${cancel} />
+    </div>
   <//>`;
 }

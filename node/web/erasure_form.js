@@ -1,7 +1,7 @@
 /** The form that begins every erasure: the request that it answers, and a word to type again. */
 import { html, useState } from "./vendor/preact.js";
 import { getAll, post } from "./api.js";
-import { Fault, Select, earlierDay, mayReadRegister, today, useAnswer } from "./parts.js";
+import { Fault, Select, dayToSend, mayReadRegister, today, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 import { WorkState, useWork } from "./work.js";
 
@@ -26,7 +26,7 @@ function RequestFields({ registered }) {
 
 /** The fields of an erasure that describe its request. Records the check of a person's identity. */
 async function describeRequest(form, by, registered) {
-  if (!registered) return { by, basis: form.basis, request_date: earlierDay(form.received) };
+  if (!registered) return { by, basis: form.basis, request_date: dayToSend(form.received) };
   if (!registered.identity_checked_at) await post(`/api/requests/${registered.request}`, { identity_checked: true });
   return { by, subject_request: registered.request };
 }
@@ -36,7 +36,7 @@ export function TypedConfirmation({ word, label, yes = E.yes, isReady = true, er
   const [typed, type] = useState("");
   const work = useWork();
   const isConfirmed = typed !== "" && asSeen(typed) === asSeen(word);
-  const fault = work.fault?.status === 0 ? { message: `${work.fault.message} ${E.mayHaveBegun}` } : work.fault;
+  const fault = [0, 503].includes(work.fault?.status) ? { message: `${work.fault.message} ${E.mayHaveBegun}` } : work.fault;
   return html`<form class="ask" onSubmit=${work.submit(erase)}>
       ${children}
       <label class="grow">${label}<input autocomplete="off" spellcheck=${false} value=${typed} onInput=${(event) => type(event.target.value)} /></label>

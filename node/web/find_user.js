@@ -28,9 +28,8 @@ function FoundUser({ user: { user_id: id, agents: holders }, found, me, answerin
   const exporting = useWork();
   const asking = opened === "erase";
   const agents = found.agents.filter((name) => !holders.length || holders.some((each) => each.name === name));
-  const widestFirst = ownerChoices(me, agents, found.projects).reverse();
   const covered = (choice) => holders.filter(choice.covers).length;
-  const choices = widestFirst.toSorted((a, b) => covered(b) - covered(a));
+  const choices = ownerChoices(me, agents, found.projects).reverse().toSorted((a, b) => covered(b) - covered(a));
   const ofProjects = choices.filter((each) => each.fields.project); // only these reach other nodes' agents
   const owners = [...ofProjects, ...choices.filter((each) => each.fields.agent_id)].toSorted((a, b) => covered(b) - covered(a));
   const mayKeep = isWhole(me) && owners.length > 0;
@@ -42,7 +41,7 @@ function FoundUser({ user: { user_id: id, agents: holders }, found, me, answerin
     <div class="title">
       <div><h3><bdi class="text">${id}</bdi></h3></div>
       ${choices.length > 0 && html`<p class="row">
-        <${ExportUser} whose=${{ user_id: id, ...widestFirst[0].fields, subject_request: answering.request?.request }} work=${exporting} show=${show} />
+        <${ExportUser} whose=${{ user_id: id, subject_request: answering.request?.request }} work=${exporting} show=${show} />
         ${mayKeep && html`<button class="plain" onClick=${() => open("keep")}>${O.keepUser.open}</button>`}
         <button class=${holders.length ? "danger" : "plain"} onClick=${() => open("erase")}>${holders.length ? T.eraseUser.open : F.anyway}</button>
       </p>`}

@@ -22,5 +22,6 @@ export async function saveCopy(path, body, report) {
   const [first, ...missing] = (await commentOf(file)).split("\n");
   const count = Number.parseInt(first);
   if (count) save(file, "personal-data.zip");
-  return { said: count ? C.saved(count) : C.nothing, sentences: missing.length ? [...missing, C.incomplete] : [] };
+  const nothing = missing.length ? C.nothingYet : C.nothing;
+  return { said: count ? C.saved(count) : nothing, sentences: missing.length ? [...missing, C.incomplete] : [] };
 }

@@ -33,6 +33,9 @@ function Letter({ request }) {
       <div class="context text" role="region" aria-label=${R.letters[kind]}>${text}</div>`}<//>`;
 }
 
+const Ways = ({ request }) => html`<nav class="row" aria-label=${R.findData}>${Object.entries(R.ways).map(
+  ([tab, text]) => html`<a class="button" href=${addressOf("erasures", { tab, request: request.request })}>${text}</a>`)}</nav>`;
+
 function Steps({ request, step, changed }) {
   const [opened, open] = useState(null);
   const change = async (fields) => {
@@ -42,8 +45,7 @@ function Steps({ request, step, changed }) {
   };
   const Form = FORMS[opened];
   return html`${request.identity_checked_at
-      ? html`<nav class="row" aria-label=${R.findData}>${Object.entries(R.ways).map(
-          ([tab, text]) => html`<a class="button" href=${addressOf("erasures", { tab, request: request.request })}>${text}</a>`)}</nav>`
+      ? html`<${Ways} request=${request} />`
       : html`<p class="row"><${Action} act=${() => change({ identity_checked: true })}>${T.erasureForm.identity}<//></p>`}
     <p class="row">
       <button class=${step.isAnswer ? "" : "plain"} onClick=${() => open("answer")}>${R.answer.open}</button>
@@ -67,6 +69,7 @@ function Details({ request, reload, me }) {
       [R.received, request.received_at.slice(0, 10)],
       [R.due, html`<${Due} request=${request} />`],
       [R.identityChecked, request.identity_checked_at?.slice(0, 10) ?? R.notYet],
+      [R.sameTicket, request.same_reference?.map((each) => html`<a href=${addressOf("requests", { id: each })}>${R.numbered(each)}</a> `)],
       [R.extended, request.extension_reason],
       [R.decision, request.decision && R.decided(request)],
       [R.ground, O.refusalGrounds[request.refusal_ground]],
@@ -75,6 +78,7 @@ function Details({ request, reload, me }) {
       <h2>${R.next}</h2>
       <p aria-live="polite"><strong>${step.short}.</strong> ${step.long}</p>
       ${!request.decision && may(me, "erase") && html`<${Steps} request=${request} step=${step} changed=${changed} />`}
+      ${request.decision && step.isUnfinished && may(me, "erase") && html`<${Ways} request=${request} />`}
     </section>
     ${request.erasures.length > 0 && html`<h2>${R.erasures}</h2>
       <${Answer} of=${reviews}>${(found) => html`<${ErasureTable} rows=${rowsOf(found)} />`}<//>`}

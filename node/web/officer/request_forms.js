@@ -1,7 +1,7 @@
 /** The forms that write to the register: a new request, more time for one, and its answer. */
 import { html, useState } from "../vendor/preact.js";
 import { getAll, post } from "../api.js";
-import { Select, earlierDay, go, today } from "../parts.js";
+import { Select, dayToSend, go, today } from "../parts.js";
 import { T } from "../texts.js";
 import { Confirm } from "../work.js";
 import { asksForErasure } from "./request_steps.js";
@@ -10,19 +10,26 @@ import { O } from "./texts.js";
 const R = O.requests;
 
 export function Register({ cancel }) {
+  const [answered, noteAnswered] = useState(null); // an earlier request with the same ticket
   const act = async (form) => {
     const reference = form.reference.trim();
+    const namesakes = (await getAll("/api/requests", "requests", { answered: true, limit: 200 })).filter((each) => each.reference === reference);
     // A reload can hide whether a request was registered, and the node would register it again.
-    const known = (await getAll("/api/requests", "requests")).find((each) => each.reference === reference && each.basis === form.basis);
+    const known = namesakes.find((each) => !each.decision && each.basis === form.basis);
     if (known) throw new Error(R.register.exists(known.request));
-    const body = { reference, basis: form.basis, received: earlierDay(form.received), identity_checked: "identity" in form };
+    const earlier = namesakes.find((each) => each.decision);
+    if (earlier && earlier.request !== answered?.request) return noteAnswered(earlier);
+    const body = { reference, basis: form.basis, received: dayToSend(form.received), identity_checked: "identity" in form };
     go("requests", { id: (await post("/api/requests", body)).request });
   };
   return html`<${Confirm} texts=${R.register} kind="card" act=${act} cancel=${cancel}>
-    <label>${T.erasureForm.ticket}<input name="reference" required pattern=".*\\S.*" autocomplete="off" maxlength="200" /></label>
+    <label>${T.erasureForm.ticket}<input name="reference" required pattern=".*\\S.*" autocomplete="off" maxlength="200"
+      onInput=${() => noteAnswered(null)} /></label>
     <${Select} label=${R.basis} name="basis" options=${O.requestBases} required />
     <label>${T.erasureForm.received}<input name="received" type="date" required max=${today()} defaultValue=${today()} /></label>
-    <label class="tick line"><input name="identity" type="checkbox" />${T.erasureForm.identity}</label><//>`;
+    <label class="tick line"><input name="identity" type="checkbox" />${T.erasureForm.identity}</label>
+    ${answered && html`<p class="line fault" role="alert">${R.register.answered(answered)}</p>
+      <label class="tick line"><input key=${answered.request} type="checkbox" required />${R.register.isNew}</label>`}<//>`;
 }
 
 export function Extend({ request, change, cancel }) {

@@ -1,6 +1,5 @@
 /** When a request is due, and what has to be done for it next. */
 import { html } from "../vendor/preact.js";
-import { silentNodes, unsearchedNodes } from "../evidence.js";
 import { T } from "../texts.js";
 import { O } from "./texts.js";
 
@@ -18,30 +17,22 @@ export function Due({ request }) {
   return html`<span><time datetime=${day}>${day}</time>${note}</span>`;
 }
 
-/**
- * The next step, as a `short` text and a `long` one. Without the `reviews` of the request's
- * erasures, it can only say that those need a look.
- */
+/** The step that the node names as the next, as a `short` text and a `long` one. The `reviews` of the erasures add what their evidence says. */
 export function nextStep(request, reviews) {
-  if (request.decision) return N.send;
-  if (!request.identity_checked_at) return N.identity;
-  if (request.missing_nodes) return N.reachAll(request.missing_nodes);
-  if (!request.erasures.length) return N.rights[request.basis] ?? (request.basis.startsWith("gdpr") ? N.erase : N.eraseNamed);
-  return reviews?.length ? stepAfterErasures(reviews) : N.check;
+  const step = request.next_step;
+  const open = request.open_steps.find((each) => each.step === step);
+  if (open) return N[step](open.nodes);
+  if (step === "search_again") return N.search_again(request.not_searched);
+  if (step === "erase" && !request.basis.startsWith("gdpr")) return N.eraseNamed;
+  if (step !== "answer") return N[step];
+  if (!request.erasures.length) return N.answerAfterSteps;
+  return reviews?.length ? answerAfterErasures(reviews) : N.check;
 }
 
-function stepAfterErasures(reviews) {
+function answerAfterErasures(reviews) {
   const reviewed = reviews.flatMap((review) => review.erasures);
   const kinds = new Set(reviewed.map(({ erasure }) => erasure.kind));
-  const causes = new Set(reviews.flatMap((review) => review.leftovers ?? []).map(({ cause }) => cause));
-  const unsearched = [...new Set(reviews.flatMap(unsearchedNodes))];
-  const silent = [...new Set(reviews.flatMap(silentNodes))];
-  if (reviewed.some(({ certificate }) => !certificate)) return N.running;
-  if (reviewed.some(({ certificate }) => certificate.errors.length)) return N.contradiction;
-  if (causes.has("stored")) return N.eraseRest;
-  if (unsearched.length) return N.searchAgain(unsearched);
-  if (silent.length) return N.wait(silent);
-  if (causes.has("revoked")) return N.revoked;
+  if (reviewed.some(({ certificate }) => certificate?.errors.length)) return N.contradiction;
   if (kinds.has("user") && !kinds.has("selection")) return N.answerForUser;
   const step = reviewed.some(({ erasure }) => erasure.left.length) ? N.answerWithRest : N.answer;
   return kinds.has("selection") && !kinds.has("user") ? { ...step, long: `${step.long} ${N.alsoUser}` } : step;

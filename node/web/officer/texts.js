@@ -16,8 +16,6 @@ const exemptions = {
   law: "Another law",
 };
 const decisions = { granted: "Granted", partly: "Granted in part", refused: "Refused" };
-const exportData = { short: "Export the data", long: "Find the person's data below and export it. Then record the answer.", isAnswer: true };
-const restrictData = { short: "Restrict the data", long: "Restrict the person's user ID, and what is written about them. Then record the answer.", isAnswer: true };
 
 export const O = {
   ways: "What to find",
@@ -64,6 +62,8 @@ export const O = {
     daysLeft: (days) => (days < 0 ? `overdue by ${counted(-days, "day", "days")}` : days ? `in ${counted(days, "day", "days")}` : "today"),
     identityChecked: "Identity checked",
     notYet: "not yet",
+    sameTicket: "Same ticket",
+    numbered: (number) => `Request ${number}`,
     extended: "Extended because",
     decision: "Decision",
     decisions,
@@ -82,6 +82,8 @@ export const O = {
       ask: "The answer is due a month after the request was received. The register and the certificates keep the ticket, so it must not name the person.",
       yes: "Register",
       exists: (number) => `This ticket is registered already, as request ${number}.`,
+      answered: ({ request, decided_at }) => `This ticket was answered on ${decided_at.slice(0, 10)}, as request ${request}.`,
+      isNew: "This is a new request with the same ticket",
     },
     extend: {
       open: "Extend the deadline …",
@@ -105,33 +107,42 @@ export const O = {
     identity: { short: "Check the identity", long: "Make sure that the request comes from the person. The letter below asks them for proof." },
     erase: { short: "Erase the data", long: "A person's data can be stored under their user ID, and in what others have written about them, so look for both." },
     eraseNamed: { short: "Erase the data", long: "Find the agent, the project or the person that the request names." },
-    rights: {
-      "gdpr-15": exportData,
-      "gdpr-16": { short: "Correct the data", long: "Find the wrong memories, and have their agents' owner correct them, or erase them. Then record the answer.", isAnswer: true },
-      "gdpr-18": restrictData,
-      "gdpr-20": exportData,
-      "gdpr-21": restrictData,
-    },
-    reachAll: (nodes) => ({
-      short: "Reach the other nodes",
-      long: `The export or restriction did not cover ${listed(nodes)}. Repeat it from the links below once that is possible.`,
+    export: { short: "Export the data", long: "Find the person's data below and export it. Then record the answer." },
+    restrict: { short: "Restrict the data", long: "Restrict the person's user ID, and what is written about them. Then record the answer." },
+    correct: { short: "Correct the data", long: "Find the wrong memories, and have their agents' owner correct them, or erase them. Then record the answer.", isAnswer: true },
+    export_again: (nodes) => ({
+      short: "Export again",
+      long: `The export did not cover ${listed(nodes)}. Repeat it from the links below once that is possible.`,
       isUnfinished: true,
     }),
+    await_restriction: (nodes) => ({
+      short: "Wait for the restriction",
+      long: `The confirmation from ${listed(nodes)} is missing. A node that is down restricts its part when it returns.`,
+      isUnfinished: true,
+    }),
+    answerAfterSteps: {
+      short: "Record the answer",
+      long: "Every step that you took is complete. A person's data can be under their user ID and in what others have written, so make sure that you have covered both.",
+      isAnswer: true,
+    },
     check: { short: "Check the erasure, and answer", long: "What the erasure has left is not known yet.", isUnfinished: true },
     contradiction: { short: "Ask the operator", long: "The signed documents contradict each other. The erasure's details say how.", isUnfinished: true },
-    eraseRest: { short: "Erase the rest", long: "Data is left under the person's ID. The erasure's details say where.", isUnfinished: true },
-    revoked: {
-      short: "Ask the operator",
-      long: "A revoked node could not be asked, and may have data under the person's ID. The erasure's details name it.",
+    erase_rest: (nodes) => ({
+      short: "Erase the rest",
+      long: `Data is left under the person's ID on ${listed(nodes)}. The erasure's details say where.`,
       isUnfinished: true,
-    },
-    searchAgain: (nodes) => ({
+    }),
+    ask_operator: (nodes) => ({
+      short: "Ask the operator",
+      long: `Data under the person's ID may be left on ${listed(nodes)}, which could not be searched in full. The erasure's details say why.`,
+      isUnfinished: true,
+    }),
+    search_again: (nodes) => ({
       short: "Search again",
       long: `The search did not fully cover ${listed(nodes)}. If a complete search finds nothing more about the person, record the answer.`,
       isUnfinished: true,
     }),
-    running: { short: "Wait for the erasure", long: "This node is still deleting the data.", isUnfinished: true },
-    wait: (nodes) => ({
+    await_erasure: (nodes) => ({
       short: "Wait for the erasure",
       long: `The confirmation from ${listed(nodes)} is missing. A node that is down erases its part when it returns.`,
       isUnfinished: true,
@@ -207,6 +218,7 @@ export const O = {
     node: "Node",
     written: "Written",
     restricted: "Restricted.",
+    goesAlong: "An erasure deletes it all the same, with a ticked match that it was derived from or replaced by.",
     reasons: {
       label: (name) => `“${name}” is in its speaker, tags, metadata or source.`,
       "earlier text": (name) => `“${name}” is in an earlier version of its text.`,
@@ -232,6 +244,7 @@ export const O = {
     progress: (bytes) => `Receiving the copy: ${numbers.format(Math.ceil(bytes / 1000))} kB so far.`,
     saved: (count) => `The copy has ${counted(count, "text", "texts")}. Read its page before you send it, since it may mention other people.`,
     nothing: "Nothing was found, so no file was saved. IDs are compared exactly.",
+    nothingYet: "No file was saved, since the nodes that were read have no texts.",
     incomplete: "Export again once every node can be read.",
   },
   reach: {
@@ -332,6 +345,7 @@ export const O = {
     title: "Erase the selection",
     ask: (count) => `This permanently deletes ${matches(count)}, with their history, the claims and summaries made from them, and their copies on every node. A memory is erased whole, and a user’s memory takes its earlier versions along.`,
     currentAgain: (count) => `The ticked matches have replaced ${memories(count)} that will be current again. To erase those too, tick them.`,
+    along: (count) => `This also deletes ${counted(count, "unticked match", "unticked matches")}, since a claim goes with its source, and a user’s earlier version with its successor.`,
     atHome: (node, count) => `${node} erases ${numbers.format(count)} of its own.`,
     inParts: (count) => `The selection is long, so it becomes ${count} erasures.`,
     notSearched: (nodes) => `The search did not fully cover ${listed(nodes)}. What it missed there stays, and the certificate says so.`,

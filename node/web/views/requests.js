@@ -22,7 +22,7 @@ function Answered() {
   const found = useAnswer(() => get("/api/requests", { answered: true, cursor: pages.cursor }), [pages.cursor]);
   return html`<${Answer} of=${found}>${(page) => html`
     <${Table} name=${R.answered} rows=${page.requests.filter((each) => each.decision)} none=${page.nextCursor ? R.noneOnPage : R.noneAnswered}
-      columns=${[...SHARED_COLUMNS, [R.decision, R.decided]]} />
+      columns=${[...SHARED_COLUMNS, [R.decision, R.decided], [R.next, (row) => (row.next_step === "send" ? "–" : nextStep(row).short)]]} />
     <${Pager} pages=${pages} next=${page.nextCursor} />`}<//>`;
 }
 

@@ -251,7 +251,7 @@ def test_an_access_request(mesh: list[Node], tmp_path: Path) -> None:
         matches = read_copy(page, save(page.get_by_role("main"), "Export", tmp_path))
         assert ("030/12345678" in matches, "mquist" in matches) == (True, False)
         page.go_back()
-        expect(region(page, "Next step")).to_contain_text("Then record the answer.")
+        expect(region(page, "Next step")).to_contain_text("Record the answer. Every step")
         expect(answer(page, "granted")).to_contain_text("The information is enclosed.")
     assert [node.name for node in mesh if CARA in node.log.read_text("utf-8")] == []
 
@@ -285,7 +285,7 @@ def test_a_restriction_and_a_hold(mesh: list[Node]) -> None:
         expect(card).to_contain_text("Hold 1 protects the user's memories. This also covers")
         assert counts("/api/holds", "holds") == [1, 1, 1]
         page.go_back()
-        expect(region(page, "Next step")).to_contain_text("Then record the answer.")
+        expect(region(page, "Next step")).to_contain_text("Record the answer. Every step")
         expect(answer(page, "granted")).to_contain_text("no longer use it")
 
         oslo.stop()

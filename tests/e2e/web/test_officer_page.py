@@ -56,6 +56,7 @@ def test_a_request_ends_in_one_verified_download(mesh: list[Node], tmp_path: Pat
         texts = {json.loads(line).get("content") for line in lines}
         assert texts == {"Ann wrote to sales", "Ann wrote to support", None}
         ann.get_by_role("button", name="Erase this user").click()
+        expect(ann.get_by_label("Erase for")).to_have_value(f"all agents in {PROJECT}")
         ann.get_by_label("Legal basis").select_option("gdpr-17-1-b")
         ann.get_by_label("Received on").fill("2020-11-30")
         assert faults(page) == []
@@ -63,7 +64,7 @@ def test_a_request_ends_in_one_verified_download(mesh: list[Node], tmp_path: Pat
 
         main = page.get_by_role("main")
         states = page.locator(".state")
-        expect(states).to_have_text(["not finished"] * 2)
+        expect(states).to_have_text(["not finished"])
         expect(page.get_by_role("row", name="lisbon has not responded")).to_be_visible()
         assert peer.node_id[:8] not in main.inner_text()
         assert faults(page) == []
@@ -73,14 +74,14 @@ def test_a_request_ends_in_one_verified_download(mesh: list[Node], tmp_path: Pat
         page.get_by_role("link", name="All erasures").click()
         expect(page.get_by_text("Data retention")).to_be_visible()
         expect(page.get_by_role("region", name="Data retention")).to_be_hidden()
-        row = page.get_by_role("row", name="ticket 4711 a user of agent sales")
+        row = page.get_by_role("row", name=f"ticket 4711 a user of project {PROJECT}")
         expect(row).to_contain_text("confirmation from lisbon")
         expect(row).to_contain_text("rewrite of files on berlin")
         row.get_by_role("button", name="Details").click()
         page.get_by_role("button", name="Rewrite this node's files now").click()
         expect(main).not_to_contain_text("rewrite of files on berlin")
         peer.start()
-        expect(states).to_have_text(["erased"] * 2)
+        expect(states).to_have_text(["erased"])
         expect(main).to_contain_text("the evidence is valid and complete")
         expect(main).to_contain_text("1 node had made no backups. Whether other programs")
         expect(main).not_to_contain_text("declare")
@@ -91,16 +92,16 @@ def test_a_request_ends_in_one_verified_download(mesh: list[Node], tmp_path: Pat
 
     def is_done_on_peer() -> bool:
         listed = peer.api.get("/api/erasures")["erasures"]
-        return [each["outcome"] for each in listed] == ["done on this node"] * 2
+        return [each["outcome"] for each in listed] == ["done on this node"]
 
     wait_until(is_done_on_peer, ARRIVAL_S, "the certificates on the peer")
     home.stop()
-    reports = json.loads(say(home, "verify", str(evidence), "--json"))["erasures"]
-    assert sum(each["certificate"]["certificate sha256"] in certificate for each in reports) == 1
+    report = json.loads(say(home, "verify", str(evidence), "--json"))
+    assert report["certificate"]["certificate sha256"] in certificate
     for text in ("berlin", "consent withdrawn", "2020-11-30", "pg.memories", "Signature"):
         assert text in certificate
     with zipfile.ZipFile(evidence) as archive:
-        assert sum("/addenda/" in name for name in archive.namelist()) == 2
+        assert sum("/addenda/" in name for name in archive.namelist()) == 1
 
 
 def test_the_page_and_the_command_say_which_agents_keep_her_data(mesh: list[Node]) -> None:
@@ -111,9 +112,10 @@ def test_the_page_and_the_command_say_which_agents_keep_her_data(mesh: list[Node
     left = "The agent pharmacy has data for this user on the node lisbon."
     remedy = f"mnemesh erase user ID --project {PROJECT}"
 
-    shown = home.command("erase", "user", ANN, "--all-agents", "--yes").stdout
-    assert re.findall(r"^complete +(\w+)", shown, re.M) == ["no", "no"]
+    shown = home.command("erase", "user", ANN, "--agent", "support", "--yes").stdout
+    assert re.findall(r"^complete +(\w+)", shown, re.M) == ["no"]
     assert (shown.count(left), shown.count(remedy)) == (1, 1)
+    home.command("erase", "user", ANN, "--agent", "sales", "--yes")
     assert "still erasing" not in shown
 
     token = say(home, "token", "create", "--role", "officer", "--all").strip()
@@ -125,7 +127,7 @@ def test_the_page_and_the_command_say_which_agents_keep_her_data(mesh: list[Node
             ann = find(page, ANN, ANN)
             ann.get_by_role("button", name="anyway").click()
             expect(ann.get_by_label("Erase for")).to_have_value(f"all agents in {PROJECT}")
-            ann.get_by_label("Erase for").select_option("all agents on this node")
+            ann.get_by_label("Erase for").select_option("the agent support")
             expect(note).to_contain_text(left)
             ann.get_by_label("Erase for").select_option(choice)
             confirm(ann, ANN, "ticket 4711")

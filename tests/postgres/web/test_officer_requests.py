@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import zipfile
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -80,9 +81,14 @@ async def test_the_register_shows_what_is_due_and_drafts_each_letter(
         assert "<i>case 8</i>" in save(main, "Download the letter", tmp_path).read_text("utf-8")
         view(page, "Requests")
         expect(region(page, "Answered requests")).to_contain_text("Refused on")
+        register(page, "<i>case 8</i>", "gdpr-15")
+        expect(page.get_by_role("alert")).to_contain_text("was answered on")
+        page.get_by_label("This is a new request").check()
+        click(page, "Register")
+        expect(page.get_by_role("link", name="Request 1", exact=True)).to_be_visible()
 
     await browse(served, walk, served.token("officer"), refusals=[400])
-    assert await served.world.value("SELECT count(*) FROM subject_requests") == 2
+    assert await served.world.value("SELECT count(*) FROM subject_requests") == 3
 
 
 async def test_two_thousand_matches_are_reviewed_and_erased_with_their_claims(
@@ -110,6 +116,8 @@ async def test_two_thousand_matches_are_reviewed_and_erased_with_their_claims(
         expect(region(page, "Matches")).to_contain_text(f"{SCRIPT} for Marta Quist")
         contains.fill("berg")
         click(page, "Untick all 121")
+        contains.fill("berg fan")
+        expect(region(page, "Matches")).to_contain_text("An erasure deletes it all the same")
         contains.fill("")
         expect_ticked(page, 2_000, 2_121)
         click(page, "Go on to the next page")
@@ -119,6 +127,7 @@ async def test_two_thousand_matches_are_reviewed_and_erased_with_their_claims(
         assert (len(found), notes[-1] in found, "Berg" in lines) == (2_000, True, False)
 
         click(page, "Erase …")
+        expect(page.get_by_text("This also deletes 1 unticked match")).to_be_visible()
         page.get_by_label("Ticket", exact=True).fill("case 9")
         erase_ticked(page, 2_000)
         expect(page.get_by_role("link", name="Part 2")).to_be_visible()
@@ -263,7 +272,7 @@ async def test_an_erasure_whose_answer_is_lost_is_not_begun_twice(served: Edge) 
         preview(page, "agent", "support").get_by_label("Type the agent's name").fill("support")
         page.route("**/api/erasures", lose_answer, times=1)
         click(page, "Erase")
-        expect(page.get_by_role("alert")).to_contain_text("The erasure may have begun.")
+        expect(page.get_by_role("alert")).to_contain_text("The erasure may have begun,")
         click(page, "Erase")
         expect(page.get_by_role("region", name="Certificate")).to_be_visible()
 
@@ -297,3 +306,48 @@ async def test_an_unticked_earlier_version_is_announced_as_current_again(served:
 
     await browse(served, walk, served.token("officer"))
     assert await served.world.value(VISIBLE) == 1
+
+
+async def test_the_day_that_the_form_shows_is_saved(served: Edge) -> None:
+    served.world.now[0] = now = datetime.now(UTC).replace(hour=20)
+
+    def walk(page: Page) -> None:
+        page.clock.set_fixed_time(now)
+        browser = page.context.new_cdp_session(page)
+        browser.send("Emulation.setTimezoneOverride", {"timezoneId": "Pacific/Auckland"})
+        register(page, "case 7", "gdpr-15")
+        expect(region(page, "Next step")).to_be_visible()
+
+    await browse(served, walk, served.token("officer"))
+    received = (await served.get("/api/requests/1")).json()["received_at"]
+    assert received[:10] == f"{now + timedelta(days=1):%Y-%m-%d}"
+
+
+async def test_an_id_of_unrelated_agents_needs_a_choice_and_a_held_user_is_not_asked_for(
+    served: Edge, tmp_path: Path
+) -> None:
+    for agent in ("support", "sales"):
+        await served.services.registry.put(agent)
+        await remember(served, ANN, f"Ann wrote to {agent}", agent_id=agent)
+    await ok(served, "/api/users/hold", {"user_id": ANN, "agent_id": "sales", "ground": "law"})
+
+    def walk(page: Page) -> None:
+        ann = find(page, ANN, ANN)
+        click(ann, "Export")
+        expect(ann).to_contain_text("This ID may mean different people")
+        with zipfile.ZipFile(save(ann, "Export for the agent sales", tmp_path)) as copy:
+            lines = copy.read("your-data.jsonl").decode()
+        assert ("wrote to sales" in lines, "wrote to support" in lines) == (True, False)
+
+        click(ann, "Erase this user …")
+        whose, typed = ann.get_by_label("Erase for"), ann.get_by_label("Type the user's ID")
+        expect(whose).to_have_value("")
+        expect(typed).to_be_hidden()
+        whose.select_option("all agents")
+        expect(ann.get_by_role("alert")).to_contain_text("a legal hold covers this user")
+        expect(typed).to_be_hidden()
+        assert faults(page) == []
+        whose.select_option("the agent support")
+        expect(typed).to_be_visible()
+
+    await browse(served, walk, served.token("officer"))

@@ -97,7 +97,7 @@ async def test_a_user_is_found_read_exported_and_erased(served: Edge, tmp_path: 
 
         page.get_by_role("button", name="Erase this user").click()
         expect(page.get_by_text("data for the agent shop")).to_contain_text("other agents store")
-        page.get_by_label("Erase for").select_option("all agents on this node")
+        page.get_by_label("Erase for").select_option("all agents")
         erase = page.get_by_role("button", name="Erase", exact=True)
         expect(erase).to_be_disabled()
         page.get_by_label("Type the user's ID").fill(ANN)

@@ -94,7 +94,9 @@ class RequestFile(msgspec.Struct, frozen=True):
         if request.decision is None and request.identity_checked_at is None:
             return "identity"
         if request.decision != "refused" and (open_steps := self.open_steps()):
-            return next(iter(open_steps))
+            step = next(iter(open_steps))
+            can_search = request.decision is None and self.unsearched
+            return "search_again" if step == "await_erasure" and can_search else step
         if request.decision is not None:
             return "send"
         if request.basis in _ASKED_FOR:

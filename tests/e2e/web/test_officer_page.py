@@ -101,7 +101,7 @@ def test_a_request_ends_in_one_verified_download(mesh: list[Node], tmp_path: Pat
     for text in ("berlin", "consent withdrawn", "2020-11-30", "pg.memories", "Signature"):
         assert text in certificate
     with zipfile.ZipFile(evidence) as archive:
-        assert sum("/addenda/" in name for name in archive.namelist()) == 1
+        assert sum("addenda/" in name for name in archive.namelist()) == 1
 
 
 def test_the_page_and_the_command_say_which_agents_keep_her_data(mesh: list[Node]) -> None:

@@ -45,7 +45,8 @@ class RequestStep(NamedTuple):
 
 
 def rights_of(ctx: ErasureContext) -> Rights:
-    return Rights(ctx.node.node_id, ctx.access.current, ctx.settings.officer_nodes)
+    node = ctx.node
+    return Rights(node.node_id, ctx.access.current, ctx.settings.officer_nodes, node.keys.has_agent)
 
 
 async def known_to(tx: Tx, rights: Rights, peer: NodeId) -> list[Known]:

@@ -6,12 +6,12 @@ A node in `erasure.officer_nodes` may do so in all shared projects, and outside 
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 from storage.identity.access_list import AccessList
 from storage.identity.order_records import Header
-from storage.model import NodeId, ProjectId, Scope
+from storage.model import AgentId, NodeId, ProjectId, Scope
 from storage.rows.privacy.orders import Mandate, Order
 
 
@@ -21,6 +21,7 @@ class Rights(NamedTuple):
     own: NodeId
     access: AccessList
     officer_nodes: Collection[NodeId]
+    has_agent: Callable[[AgentId], bool]
 
     def is_own(self, mandate: Mandate) -> bool:
         """Whether this node has signed a record."""
@@ -37,8 +38,17 @@ class Rights(NamedTuple):
     def covers(self, mandate: Mandate, owner: Scope) -> bool:
         """Whether a record counts for all that an agent or project has."""
         within = self.within(mandate)
-        projects = self.projects_of(owner)
-        return within is None or bool(projects and projects <= within)
+        if within is None:
+            return True
+        if projects := self.projects_of(owner):
+            return projects <= within
+        return None in within and owner.agent_id is not None and self.has_agent(owner.id)
+
+    def is_anywhere(self, owner: Scope | None) -> bool:
+        """Whether it is another node's agent outside of projects, whose home no card names."""
+        if owner is None or owner.agent_id is None:
+            return False
+        return not self.has_agent(owner.id) and not self.access.cards_of(owner.id)
 
     def projects_of(self, owner: Scope | None) -> set[ProjectId]:
         """The projects in which an agent or a project can have data; without an owner, all."""
@@ -56,9 +66,13 @@ class Rights(NamedTuple):
         header = order.header
         owner = header.owner
         projects = self.projects_of(owner)
+        if header.origin == self.own and self.is_anywhere(owner):
+            return self.access.nodes().keys() - {self.own}
         if header.origin != self.own:
             projects &= order.mandate.granted | self._shared_with(header.origin)
         members = {one for each in projects for one in self.access.projects[each].nodes}
+        if not projects:
+            members = {header.origin} & self.access.nodes().keys()
         if header.kind == "restriction" and owner is not None and owner.agent_id is not None:
             members &= {header.origin, order.mandate.signer, *self._homes(owner)}
         return members - {self.own}
@@ -69,7 +83,7 @@ class Rights(NamedTuple):
         audience = self.audience(order)
         if order.homes is not None:
             return audience.intersection(order.homes)
-        if owner is not None and owner.agent_id is not None:
+        if owner is not None and owner.agent_id is not None and not self.is_anywhere(owner):
             return audience & self._homes(owner)
         return audience
 

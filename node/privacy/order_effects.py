@@ -76,8 +76,8 @@ class OrderEffects:
         """Raises Conflict or ScopeErased while something that the order covers is being erased."""
         reach = self.reach(order, rights)
         if not reach:
-            is_in_force = order.covered or order.number == 0
-            return Effect(Answer(Verdict.CONFIRMED if is_in_force else Verdict.NOT_ALLOWED))
+            is_done = order.covered or order.number == 0 or rights.is_anywhere(order.header.owner)
+            return Effect(Answer(Verdict.CONFIRMED if is_done else Verdict.NOT_ALLOWED))
         terms = (await self._db.read(orders.record, order.id)).terms
         assert terms is not None
         if terms.memories is not None:

@@ -11,6 +11,7 @@ from erasure import order_progress
 from node.api.operation import Call, project_label
 from node.api.results import Result, Time
 from node.privacy.operations import reach
+from node.privacy.operations.names import agent_name
 from node.privacy.operations.reach import NodeReached
 from node.privacy.orders import Done
 from storage.identity.order_records import Verdict
@@ -47,10 +48,10 @@ class OrderInfo(Result, kw_only=True):
     nodes: list[NodeReached] = field(default_factory=list)
 
 
-def is_shown(order: Order) -> bool:
-    """Whether an order has had an effect here, or this node is ending it."""
-    has_effect = bool(order.covered) or order.verdict is not Verdict.NOT_ALLOWED
-    return order.number > 0 and has_effect
+def is_shown(call: Call, order: Order) -> bool:
+    """Whether an order has an effect here, or this node has placed or ended it."""
+    is_own = call.services.orders.rights.is_own(order.mandate)
+    return order.number > 0 and (is_own or bool(order.covered))
 
 
 def owner_name(call: Call, owner: Scope | None) -> str | None:
@@ -58,7 +59,7 @@ def owner_name(call: Call, owner: Scope | None) -> str | None:
         return None
     if owner.project_id is not None:
         return project_label(call.services, owner.id)
-    return call.services.agents.display_name(owner.id) or call.services.agents.label(owner.id)
+    return agent_name(call.services, owner.id)
 
 
 async def with_progress(call: Call, order: Order, info: OrderInfo) -> OrderInfo:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 from math import inf
-from typing import Annotated, Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar
 
 from msgspec import UNSET, structs
 from pydantic import Field
@@ -37,9 +37,8 @@ from storage.model import MemoryId, NodeId, id_text, iso_time
 from storage.rows.privacy import data_subjects, orders, restrictions
 from storage.rows.privacy.orders import Order
 from storage.rows.privacy.personal_texts import TextFilter
+from storage.rows.privacy.subject_requests import RESTRICTION
 from storage.user_scope import user_digest
-
-RESTRICTION_STEP: Final = "restriction"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -180,7 +179,7 @@ async def restrict_everywhere(
             "restriction", whose.owner, terms, actor=actor, user_id=user_id, homes=homes
         )
     if request is not None:
-        made = RequestStep(request, reach.step_of(call, RESTRICTION_STEP, whose), not_searched)
+        made = RequestStep(request, reach.step_of(call, RESTRICTION, whose), not_searched)
         note = order_progress.note_for_request
         await call.services.db.transact(note, placing.rights, done.order, made)
     await placing.await_answers([done.order])
@@ -274,7 +273,8 @@ async def list_restrictions(call: Call, given: HoldListInput) -> PlacedRestricti
     """The restrictions in force here, newest first, with the lifts that are still on their way."""
     db = call.services.db
     found = await db.read(orders.select, kind="restriction", only_live=not given.released)
-    shown = [x for x in found if order_results.is_shown(x) and x.number < (given.cursor or inf)]
+    earlier = (each for each in found if each.number < (given.cursor or inf))
+    shown = [each for each in earlier if order_results.is_shown(call, each)]
     page = shown[: given.limit]
     cursor = str(page[-1].number) if len(shown) > len(page) else UNSET
     infos = [await restriction_info(call, each) for each in page]

@@ -132,7 +132,7 @@ async def unrestrict_user(call: Call, given: LiftUserInput) -> UserRestriction:
     owner = owners.pop() if len(owners) == 1 and not names_scope else await owner_of(call, given)
     chosen = [each for each in placed if _includes(call, owner, each.header.owner)]
     for wider in (each for each in placed if each not in chosen and not each.is_ended):
-        if _includes(call, wider.header.owner, owner) and order_results.is_shown(wider):
+        if _includes(call, wider.header.owner, owner) and order_results.is_shown(call, wider):
             scope = "the agent's project" if wider.header.owner else "all agents"
             raise Conflict(f"the user is restricted for {scope}; lift it there")
     ended = await order_results.end_all(call, chosen)
@@ -194,7 +194,7 @@ async def user_orders(call: Call, given: UserOrdersInput) -> UserOrders:
     db = call.services.db
     result = UserOrders([], [])
     found = await db.read(orders.select, user=user_digest(given.user_id))
-    for order in filter(order_results.is_shown, found):
+    for order in (each for each in found if order_results.is_shown(call, each)):
         if order.header.kind == "restriction":
             result.restrictions.append(await restriction_info(call, order))
         else:

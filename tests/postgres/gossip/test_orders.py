@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -17,7 +16,7 @@ from storage.rows.privacy.holds import HoldFacts
 from storage.user_scope import UserScope
 from tests.support.ageing import AgeingMesh, Member
 from tests.support.mesh import until
-from tests.support.officer_calls import call
+from tests.support.officer_calls import allow, call
 
 pytestmark = pytest.mark.slow
 
@@ -110,6 +109,19 @@ async def test_what_a_key_holder_cannot_cover_is_named(aged):
     assert (hold["complete"], states(hold)) == (False, ["partial"])
     assert await is_held(second, await note(second, "in the team"))
     assert not await is_held(second, alone, "loner")
+
+
+async def test_an_agent_outside_of_projects_is_reached_where_officers_are_allowed(aged):
+    first, second = await two(aged)
+    third = await aged.join("third")
+    await first.node.linked(third.node)
+    await second.node.agent("loner", "tea", None)
+    alone = await note(second, "alone", "loner")
+    allow(second.node, first.node)
+    hold = await call(first.node, "hold_user", **CARA, ground="law")
+    assert (hold["complete"], states(hold)) == (True, ["confirmed"] * 2)
+    assert await is_held(second, alone, "loner")
+    assert await orders_of(third) == []
 
 
 async def test_a_member_without_the_key_neither_places_nor_ends_one_elsewhere(aged):
@@ -258,8 +270,7 @@ async def test_what_was_in_force_without_an_order_stays_and_ends_everywhere(aged
         await restriction.restrict(node.context, [parse_id(listed[-1], "id")], actor="a", at=at)
     await aged.stop(first, second)
     await aged.start(first, second)
-    erasure = second.node.services.erasure  # only so did a part get there without an order
-    erasure.settings = replace(erasure.settings, officer_nodes=frozenset([first.node.id]))
+    allow(second.node, first.node)  # only so did a part get there without an order
 
     async def has_all() -> bool:
         return await first.node.value("SELECT count(*) FROM orders") == 6

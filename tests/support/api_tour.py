@@ -278,6 +278,9 @@ async def _privacy(ask: Tour) -> None:
     await ask("POST /api/subjects/copy", memories=ids, words=["Eve"])
     await ask("GET /api/agents/{name}/report", name="ann")
     await ask("DELETE /api/holds/{id}", id=hold["hold"])
+    project = {"kind": "project", "id": "red"}
+    hold = await ask("POST /api/holds", scope=project, ground="law")
+    await ask("DELETE /api/holds/{id}", id=hold["hold"])
     placed = await ask("POST /api/restrictions", memories=ids[:1])
     await ask("GET /api/restrictions/placed", limit=1)
     await ask("GET /api/restrictions", limit=1)
@@ -292,7 +295,7 @@ async def _privacy(ask: Tour) -> None:
     await ask("GET /api/requests/{id}/letter", id=number)
     user = {"user_id": "u-1", "agent_id": "ann"}
     await ask("POST /api/memory/remember", content="I like plums", **user)
-    hold = await ask("POST /api/users/hold", ground="law", **user)
+    hold = await ask("POST /api/users/hold", ground="law", user_id="u-1", project="red")
     await ask("POST /api/users/orders", user_id="u-1")
     await ask("DELETE /api/holds/{id}", id=hold["hold"])
     await ask("POST /api/memory/remember", content="I like pears", user_id="u-2", agent_id="ann")

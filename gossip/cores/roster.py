@@ -74,6 +74,7 @@ class Roster:
 
     rotated_key: Ed25519PrivateKey | None = None  # this node's newest key, if it is not its first
     removed_by: dict[ProjectId, NodeId] = field(default_factory=dict)  # who told this node so
+    given: dict[NodeId, str] = field(default_factory=dict)  # addresses from this node's operator
     renames: int = 0  # grows whenever a member's name becomes known or changes
     _listed: dict[NodeId, dict[ProjectId, Listed]] = field(default_factory=dict)
     _chains: dict[NodeId, KeyChain] = field(default_factory=dict)
@@ -120,10 +121,11 @@ class Roster:
         return f"{name} ({node.hex()[:8]})" if name else node.hex()
 
     def addresses_of(self, node: NodeId, access: AccessList) -> list[str]:
-        """Where to dial a node: its own addresses, then those in the access lists."""
+        """Where to dial a node: its own addresses, the operator's, and those in access lists."""
         record = self.newest(node)
+        own = record.addresses if record else ()
         listed = (project.nodes[node].addr for project in access.shared_with(node))
-        return [*dict.fromkeys(filter(None, (*(record.addresses if record else ()), *listed)))]
+        return [*dict.fromkeys(filter(None, (*own, self.given.get(node), *listed)))]
 
     def key_holders(self, project: ProjectAccess) -> list[NodeId]:
         """The members that proved to hold the newest project key.

@@ -50,6 +50,7 @@ from storage.rows.mesh import former_members
 log = logging.getLogger(__name__)
 
 RECORDS: Final = "member:"
+GIVEN: Final = "given_address:"
 REMOVED: Final = "removed:"
 CONTACTS: Final = "last_contacts"
 CONTACTS_MS: Final = 3_600_000
@@ -95,6 +96,12 @@ class RosterExchange:
                 for peer in waiting & project.nodes.keys():
                     self.members.want_link(peer)
                     self.hand_over(project, peer)
+
+    async def give_address(self, peer: NodeId, address: str) -> None:
+        """Dial a member at one more address, in place of the last one that was given for it."""
+        await self.replica.db.transact(node_state.put, GIVEN + peer.hex(), address.encode())
+        self.links.roster.given[peer] = address
+        self.members.dial_due.notify()
 
     def hand_over(self, project: ProjectAccess, peer: NodeId) -> bool:
         """Send a project's keys to a member; False without the keys or a link for them."""
@@ -243,6 +250,8 @@ def own_name(replica: Replica) -> str:
 
 async def load_records(db: Database, roster: Roster, access: AccessList) -> list[str]:
     """Put the stored records into a roster; returns the keys of those whose node was revoked."""
+    for key, address in (await db.read(node_state.with_prefix, GIVEN)).items():
+        roster.given[bytes.fromhex(key.removeprefix(GIVEN))] = address.decode()
     stale = []
     for key, wire in (await db.read(node_state.with_prefix, RECORDS)).items():
         try:

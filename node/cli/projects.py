@@ -198,18 +198,21 @@ def read_invitation(source: str) -> dict[str, Any]:
 @click.argument("address", metavar="HOST:PORT")
 @with_node
 def project_address(node: Node, name: str, node_id: str, address: str) -> None:
-    """Update the address of a project member that has moved.
+    """Tell this node the new address of a member that has moved.
 
-    Members tell each other their addresses, so this is needed only if the moved node cannot reach
-    any of them. Run it on a key holder. `mnemesh status` on the moved node prints the full command.
+    Members tell each other their addresses, so this is needed only on a node that is cut off from
+    the moved one. `mnemesh status` prints the full command. A key holder also passes the address on
+    to the members that it reaches.
 
     \b
     Example:
-      mnemesh project address team laptop host2:3861
+      mnemesh project address team server host2:3861
     """
     node_id = member_id(node, node_id, name)
     node.call(Api.set_address, name, node_id=node_id, address=address)
     click.echo(safe(f"changed  {labels(node)(node_id)}  {address}"))
+    if node_id == node.call(Api.node_identity)["node_id"]:
+        click.echo("next: run the same command on each member that cannot reach this node")
 
 
 @project.command("revoke")

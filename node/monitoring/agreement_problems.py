@@ -18,8 +18,8 @@ from node.monitoring.node_problems import MAX_LISTED
 from node.telemetry.problem_list import NodeProblem
 
 WENT_BACK_REMEDY: Final = (
-    "restore a newer backup, or revoke this node with `mnemesh project revoke --keep-memories` and "
-    "join from a new workspace; to read its data first, stop it and run "
+    "restore a newer backup, or revoke this node with `mnemesh project revoke --keep-memories` on "
+    "another key holder and join from a new workspace; to read its data first, stop it and run "
     "`mnemesh restore --finish --alone --accept`"
 )
 TWIN_EFFECT: Final = "each of them misses memories, and erasures wait until only one is left"
@@ -53,7 +53,8 @@ def went_back_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
             code = "peer_went_back"
             text = "was put back to an old state, and is refused: it may have deleted memories"
             revoke = f"mnemesh project revoke {shlex.quote(name)} {peer.hex()} --keep-memories"
-            todo = f"restore a newer backup there, or run `{revoke}` and let it join again"
+            todo = f"restore a newer backup there, or run `{revoke}` on a key holder"
+            todo += " and let it join again"
         yield NodeProblem(code, text, todo, peer=peer.hex(), project=name)
 
 

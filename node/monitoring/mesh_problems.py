@@ -27,7 +27,7 @@ from node.telemetry.problem_list import NodeProblem
 from storage.errors import MnemeshError
 from storage.identity import clock
 from storage.identity.access_list import ProjectAccess
-from storage.model import NodeId, id_text
+from storage.model import NodeId, id_text, to_ms
 from storage.rows.deletion import erasures
 from storage.rows.mesh import outbox
 
@@ -217,14 +217,14 @@ def _unreachable(services: Services, member: MemberView) -> NodeProblem:
     mesh = services.mesh
     seen = member.last_contact
     text = "is not responding" if seen else "has never been reached"
-    reason = mesh.members.dial_faults.get(member.address)
-    text += f", at {member.address}{f': {reason}' if reason else ''}"
+    faults = {at: mesh.members.dial_faults.get(at) for at in mesh.members.addresses(member.node_id)}
+    text += ", " + "; ".join(f"at {at}: {why}" if why else f"at {at}" for at, why in faults.items())
     (project, *_) = mesh.replica.access.current.shared_with(member.node_id)
     todo = (
         "start it; if its address changed, get the new one from `mnemesh status` on that node, "
-        f"then run {address_command(services, project, member.node_id, 'HOST:PORT')}"
+        f"then run here: {_address_command(project, member.node_id, 'HOST:PORT')}"
     )
-    if reason == "certificate_not_admitted":
+    if "certificate_not_admitted" in faults.values():
         todo = (
             "it is running, but rejects this node's certificate: this node may have been revoked; "
             "compare `mnemesh project list` on both"
@@ -262,30 +262,42 @@ def address_problems(services: Services) -> Iterator[NodeProblem]:
                     "agent.yaml and restart it",
                     project=project.name,
                 )
-        # A linked member learns a new address from this node, and passes it on.
-        if (
-            is_alone
-            and listed
-            and address
-            and parse_address(listed)[1] != parse_address(address)[1]
-        ):
+        has_moved = listed and address and parse_address(listed)[1] != parse_address(address)[1]
+        if has_moved and is_alone and not _has_told_address(mesh, project):
             yield NodeProblem(
                 "address_changed",
                 f"the other members connect to {listed}, but this node listens on {address}",
-                f"run {address_command(services, project, own, address)}",
+                "run on each member that cannot reach this node: "
+                + _address_command(project, own, address),
                 project=project.name,
             )
 
 
-def address_command(
-    services: Services, project: ProjectAccess, node_id: NodeId, address: str
-) -> str:
-    """The command that changes a member's address for all others, and the node to run it on."""
-    holders = services.mesh.links.roster.key_holders(project) or [*project.nodes]
-    holder = services.mesh.links.roster.label(holders[0])
-    place = "here" if project.held_key(services.local.keys) else f"on node {holder}"
-    named = f"{id_text(project.project_id)} {node_id.hex()}"
-    return f"{place}: `mnemesh project address {named} {address}`"
+def _has_told_address(mesh: GossipContext, project: ProjectAccess) -> bool:
+    """Whether a member was linked since this node signed its addresses; it passes them on."""
+    own = mesh.links.roster.get(project.project_id, mesh.replica.node.node_id)
+    peers = mesh.members.of(project.project_id)
+    contacts = filter(None, (mesh.members.peers[each].last_contact for each in peers))
+    return own is not None and any(to_ms(each) > own.record.version for each in contacts)
+
+
+def _address_command(project: ProjectAccess, node_id: NodeId, address: str) -> str:
+    return f"`mnemesh project address {id_text(project.project_id)} {node_id.hex()} {address}`"
+
+
+def revoke_advice(mesh: GossipContext, peer: NodeId) -> str:
+    """The commands that remove a member from its projects, each with the node that can run it."""
+    steps = []
+    for project in mesh.replica.access.current.shared_with(peer):
+        holders = [each for each in mesh.links.roster.key_holders(project) if each != peer]
+        command = f"`mnemesh project revoke {shlex.quote(project.name)} {peer.hex()}`"
+        if project.list_key(mesh.replica.node.keys) is not None:
+            steps.append(f"run {command} here")
+        elif holders:
+            steps.append(f"run {command} on node {mesh.links.roster.label(holders[0])}")
+        else:
+            steps.append(f"restore its backup, since no other node has the key of {project.name}")
+    return " and ".join(steps) or "remove it with `mnemesh project revoke` on a key holder"
 
 
 def refusal_problems(services: Services) -> Iterator[NodeProblem]:
@@ -295,7 +307,7 @@ def refusal_problems(services: Services) -> Iterator[NodeProblem]:
             "fence_refused",  # a fence is the signed record that blocks erased data
             f"sent erasures that this node rejected, so nothing was erased here: {counts}",
             "check that `mnemesh project list` shows the same version on both nodes; if nobody "
-            "there requested an erasure, remove the node with `mnemesh project revoke`",
+            f"there requested an erasure, {revoke_advice(services.mesh, peer)}",
             since,
             peer=peer.hex(),
         )
@@ -359,7 +371,10 @@ def _way_back(services: Services, peer: NodeId) -> str:
     """What to do about a member for which something waits."""
     if other := services.mesh.links.outdated.get(peer):
         return _other_protocol(peer, other.release).todo
-    return "start it, or remove it with `mnemesh project revoke` if it is gone for good"
+    return (
+        "start it; if it runs, `mnemesh status` there says why it does not connect; if it is gone "
+        f"for good, {revoke_advice(services.mesh, peer)}"
+    )
 
 
 async def erasure_warnings(services: Services) -> list[NodeProblem]:

@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field
 
-from gossip.settings import ADDRESS_CHARS
+from gossip.settings import ADDRESS_CHARS, parse_address
 from node.access.tokens import Permission
 from node.agents.node_names import find_node
 from node.agents.projects import MAX_NAME
@@ -17,7 +17,7 @@ from node.api.operation import Call, operation
 from node.api.results import JsonObject, Result
 from node.api.route import Route
 from node.privacy.operations.names import former_names
-from storage.errors import Conflict
+from storage.errors import Conflict, InvalidInput, NotFound
 from storage.identity.access_list import ProjectAccess
 from storage.model import NodeId, id_text
 from storage.rows.memory import memories
@@ -183,6 +183,7 @@ class AddressSet(Result):
     """The new address of a node."""
 
     address: str
+    signed: bool  # it is in the project's access list, which the linked members get
 
 
 def member_of(call: Call, given: MemberInput) -> NodeId:
@@ -299,7 +300,21 @@ async def declare_wiped(call: Call, given: WipedInput) -> NodeWiped:
 
 @operation(Permission.ADMIN, Route("POST", "/api/projects/{name}/address"), rate="admin")
 async def set_address(call: Call, given: AddressInput) -> AddressSet:
-    """Change where peers connect to a node."""
+    """Tell this node where a member has moved; a key holder also tells the members that it reaches.
+
+    Raises Forbidden for this node's own address without the project key.
+    """
+    services = call.services
+    project = services.projects.resolve(given.name)
     node_id = member_of(call, given)
-    await call.services.projects.set_address(given.name, node_id.hex(), given.address)
-    return AddressSet(given.address)
+    if node_id not in project.nodes:
+        raise NotFound("node not found")
+    if not parse_address(given.address)[0]:
+        raise InvalidInput("address: expected host:port")
+    is_own = node_id == services.local.node_id
+    is_signed = is_own or project.list_key(services.local.keys) is not None
+    if is_signed:
+        await services.projects.set_address(given.name, node_id.hex(), given.address)
+    else:
+        await services.mesh.roster_exchange.give_address(node_id, given.address)
+    return AddressSet(given.address, is_signed)

@@ -1,4 +1,4 @@
-"""Two nodes that both changed their port find each other by the command that `status` shows."""
+"""Nodes that a new address has cut off find each other by the command that `status` shows."""
 
 from __future__ import annotations
 
@@ -55,11 +55,39 @@ def test_nodes_that_both_moved_are_linked_by_the_command_of_status() -> None:
         assert own.read_bytes() == pinned
         moved = problem(two, "address_changed")
         assert moved is not None
-        found = re.fullmatch(r"run on node (\w+): `mnemesh (project address .*)`", moved["todo"])
+        found = re.fullmatch(r"run on each member .*: `mnemesh (project address .*)`", moved["todo"])
         assert found is not None, moved
-        assert found[1] == one.node_id
-        say(one, *found[2].split())
+        say(one, *found[1].split())
         wait_until(lambda: member(one)["address"] == two.address, LINK_S, "the address")
         wait_until(lambda: member(one)["connection"] == f"to {two.address}", LINK_S, "the link")
         assert f"to {two.address}" in say(one, "members")
         wait_until(lambda: problem(two, "address_changed") is None, LINK_S, "no problem")
+
+
+def test_a_laptop_without_the_key_follows_its_own_status_to_a_server_that_moved() -> None:
+    with programs("server", "laptop") as (server, laptop):
+        text = (laptop.workspace / "agent.yaml").read_text("utf-8")
+        laptop.write_raw(text.replace(f"  listen: {laptop.address}\n", ""))
+        server.start()
+        laptop.start()
+        say(server, "project", "create", "team")
+        say(laptop, "join", say(server, "invite", "team").strip())
+        server.stop()
+        move(server)
+        server.start()
+        assert problem(server, "address_changed") is not None
+        server.stop()
+        wait_until(lambda: problem(laptop, "peer_unreachable"), 2 * LINK_S, "the problem")
+        cut_off = problem(laptop, "peer_unreachable")
+        assert cut_off is not None
+        found = re.search(r"run here: `mnemesh (project address .*) HOST:PORT`", cut_off["todo"])
+        assert found is not None, cut_off
+        assert "expected host:port" in laptop.command(*found[1].split(), ":3851").stderr
+        say(laptop, *found[1].split(), server.address)
+        laptop.stop()  # the address outlasts a restart
+        server.start()
+        laptop.start()
+        wait_until(lambda: member(laptop)["linked"], LINK_S, "the link")
+        laptop.stop()
+        wait_until(lambda: not member(server)["linked"], LINK_S, "the end of the link")
+        assert problem(server, "address_changed") is None

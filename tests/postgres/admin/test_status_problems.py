@@ -206,10 +206,12 @@ async def test_a_peer_that_was_never_reached_and_a_changed_port_come_with_the_co
     assert "0.9.0" in outdated["peer_outdated"]["text"]
     command = found["address_changed"]["todo"]
     own = edge.services.local.node_id.hex()
-    assert command == f"run here: `mnemesh project address {made['id']} {own} 127.0.0.1:4851`"
+    assert command.startswith("run on each member that cannot reach this node: ")
+    assert command.endswith(f"`mnemesh project address {made['id']} {own} 127.0.0.1:4851`")
     moved = {"node_id": other.node_id.hex(), "address": "127.0.0.1:4951"}
     assert (await edge.post("/api/projects/team/address", moved)).json() == {
-        "address": "127.0.0.1:4951"
+        "address": "127.0.0.1:4951",
+        "signed": True,
     }
     (member,) = (await edge.get("/api/members")).json()["members"]
     assert (member["address"], member["connection"]) == ("127.0.0.1:4951", None)

@@ -30,6 +30,7 @@ from node.memory.context import WriteContext
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.memory.writing.scrubbing import Scrubbing
+from node.monitoring.only_copies import OnlyCopies
 from node.privacy.finder import SubjectFinder
 from node.privacy.orders import Orders
 from node.process.barrier import Barrier
@@ -113,6 +114,7 @@ class Services:
     writing: WriteContext
     erasure: ErasureContext
     mesh: GossipContext
+    only_copies: OnlyCopies  # counts the shared memories that no other node has
     metrics: Metrics
     workers: Workers
     recall_log: RecallLog

@@ -86,6 +86,12 @@ def _route(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]]) -> s
     return f"via {relays[0]}" if relays else member.get("route")
 
 
+def _deletions(member: Mapping[str, Any]) -> int:
+    """The number of deletions that wait for a member."""
+    waiting = member.get("deletions") or {}
+    return sum(waiting.get(kind, 0) for kind in ("forgotten", "unshared", "erasures"))
+
+
 def summary(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]], model: str) -> str:
     """One line on a member, for `status`; its model is named if it is not `model`."""
     contact = member["last_contact"]
@@ -98,6 +104,7 @@ def summary(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]], mod
         None if _version(member) in (None, VERSION) else f"version {_version(member)}",
         "not in step" if member.get("in_step") is False else None,
         f"backlog {member.get('backlog', 0):,}",
+        f"unconfirmed deletions {_deletions(member):,}" if _deletions(member) else None,
         None if member.get("model") in (None, model, model[:64]) else f"model {member['model']}",
     )
     return f"{label(member)}: {', '.join(filter(None, parts))}"
@@ -117,8 +124,9 @@ def members(answer: Answer) -> None:
     ahead; above 5, its new memories are rejected. `score` is its reputation with this node (at most
     50). Misbehaviour lowers it, and below -100 the member is disconnected for 10 minutes.
 
-    `in step` says whether this node has all that it wants of the member's memories. It is empty
-    until the two have compared them.
+    `deletions` counts the forgotten and unshared memories and the erasures that the member has not
+    confirmed. `in step` says whether this node has all that it wants of the member's memories. It
+    is empty until the two have compared them.
 
     \b
     Example:
@@ -134,6 +142,7 @@ def members(answer: Answer) -> None:
             "route": _route(one, answer["members"]),
             "contact": age(one["last_contact"]),
             "backlog": one.get("backlog"),
+            "deletions": _deletions(one),
             "link": one["connection"],
             "address": one.get("addresses", one["address"]),
             "model": one.get("model"),

@@ -180,7 +180,7 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
             ("Quarantined", mesh["quarantined"]),
             ("Interests", _interests_text(mesh, len(answer["projects"]))),
             ("Waiting to be sent", f"{mesh['backlog']:,}"),
-            ("Not on another node", None if only_here is None else f"{only_here:,}"),
+            ("Not on another node", "not counted yet" if only_here is None else f"{only_here:,}"),
             ("Unconfirmed copies", f"{mesh['unanswered_copies']:,}"),
             ("Relay cache", size(mesh["relay_cache_bytes"])),
         ]

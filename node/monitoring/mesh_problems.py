@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
-from collections.abc import AsyncIterator, Collection, Iterator
+from collections.abc import Collection, Iterator
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -24,17 +24,12 @@ from node.embed.catalog import how_to_match, label_of
 from node.monitoring.node_problems import MAX_LISTED
 from node.services import Services
 from node.telemetry.problem_list import NodeProblem
-from storage.errors import MnemeshError
 from storage.identity import clock
 from storage.identity.access_list import ProjectAccess
 from storage.model import NodeId, id_text, to_ms
-from storage.rows.deletion import erasures
-from storage.rows.mesh import outbox
 
 FIRST_CONTACT: Final = timedelta(seconds=10)
 """Grace period after startup before unreachable peers are reported."""
-LATE: Final = timedelta(hours=1)
-"""Age at which deletions without an acknowledgement are a problem."""
 REFUSED: Final = timedelta(days=1)
 """How long a refused record of a peer is shown."""
 CAUSES: Final = {
@@ -147,7 +142,7 @@ def key_warnings(mesh: GossipContext) -> Iterator[NodeProblem]:
             )
 
 
-def _is_cut_off(mesh: GossipContext, peer: NodeId) -> bool:
+def is_cut_off(mesh: GossipContext, peer: NodeId) -> bool:
     """Whether this node was revoked from all projects that it shared with a peer."""
     return mesh.links.roster.removed_by.keys() >= set(mesh.hellos.named_projects(peer))
 
@@ -164,7 +159,7 @@ def stamp_problems(services: Services) -> Iterator[NodeProblem]:
         )
 
 
-def _other_protocol(peer: NodeId, release: str | None) -> NodeProblem:
+def other_protocol(peer: NodeId, release: str | None) -> NodeProblem:
     named = f"mnemesh {release}" if release else "another version of mnemesh"
     if release and is_older(VERSION, release):
         remedy = f"install mnemesh {release} on this node and restart it"
@@ -183,10 +178,10 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
     mesh = services.mesh
     outdated = services.mesh.links.outdated
     for member in [each for each in members(mesh) if each.node_id in outdated][:MAX_LISTED]:
-        yield _other_protocol(member.node_id, outdated[member.node_id].release)
+        yield other_protocol(member.node_id, outdated[member.node_id].release)
     if services.local.wall() - services.lifecycle.started_at > FIRST_CONTACT:
         silent = [each for each in members(mesh) if each.status == PeerState.DEAD]
-        silent = [each for each in silent if each.address and not _is_cut_off(mesh, each.node_id)]
+        silent = [each for each in silent if each.address and not is_cut_off(mesh, each.node_id)]
         for member in [each for each in silent if each.node_id not in outdated][:MAX_LISTED]:
             yield _unreachable(services, member)
     for channel in mesh.links.live()[:MAX_LISTED]:
@@ -350,51 +345,3 @@ def _refused_here(
         counts = Counter(f"{each.kind} ({each.reason})" for each in found)
         text = ", ".join(f"{n} x {what}" for what, n in counts.items())
         yield peer, text, min(each.at for each in found)
-
-
-async def deletion_problems(services: Services) -> AsyncIterator[NodeProblem]:
-    """Peers that have not acknowledged deletions for an hour."""
-    before = services.local.wall() - LATE
-    for peer, n, oldest in await services.db.read(outbox.late_deletions, before, MAX_LISTED):
-        if services.mesh.links.roster.removed_by and _is_cut_off(services.mesh, peer):
-            continue
-        yield NodeProblem(
-            "deletions_waiting",
-            f"has not acknowledged {n} deletions; its copies remain until it does",
-            _way_back(services, peer),
-            oldest,
-            peer=peer.hex(),
-        )
-
-
-def _way_back(services: Services, peer: NodeId) -> str:
-    """What to do about a member for which something waits."""
-    if other := services.mesh.links.outdated.get(peer):
-        return _other_protocol(peer, other.release).todo
-    return (
-        "start it; if it runs, `mnemesh status` there says why it does not connect; if it is gone "
-        f"for good, {revoke_advice(services.mesh, peer)}"
-    )
-
-
-async def erasure_warnings(services: Services) -> list[NodeProblem]:
-    """Unreachable members for which an erasure waits, even those whose absence is normal."""
-    absent = [each.node_id for each in members(services.mesh) if each.status != PeerState.ALIVE]
-    if not absent:
-        return []
-    try:
-        waiting = await services.db.read(erasures.awaiting_nodes, absent, MAX_LISTED)
-    except MnemeshError:  # the database is among the problems
-        return []
-    return [
-        NodeProblem(
-            "erasure_waiting",
-            "is unreachable, and "
-            + ("an erasure waits" if count == 1 else f"{count} erasures wait")
-            + " for its confirmation",
-            _way_back(services, peer),
-            since,
-            peer=peer.hex(),
-        )
-        for peer, count, since in waiting
-    ]

@@ -6,7 +6,13 @@ from collections import Counter
 from typing import Final
 
 from node.embed import embedder_health
-from node.monitoring import agreement_problems, mesh_problems, node_problems, server_problems
+from node.monitoring import (
+    agreement_problems,
+    at_risk,
+    mesh_problems,
+    node_problems,
+    server_problems,
+)
 from node.process.roles import Role
 from node.services import Services
 from node.telemetry.metrics import set_counts
@@ -58,7 +64,7 @@ async def _find(services: Services) -> list[NodeProblem]:
         found += [each async for each in node_problems.ledger_problems(services)]
         # the register of data subject requests and legal holds
         found += [each async for each in node_problems.register_problems(services)]
-        found += [each async for each in mesh_problems.deletion_problems(services)]
+        found += await at_risk.deletion_problems(services)
         found += [each async for each in node_problems.order_problems(services)]
         found += [each async for each in node_problems.profile_problems(services)]
         found += await _setup_problems(services)

@@ -62,6 +62,7 @@ from node.memory.settings import Quotas, WriteSettings
 from node.memory.superseding import marks
 from node.memory.writing.drafts import as_stored
 from node.monitoring.alert_series import create_alert_series
+from node.monitoring.only_copies import OnlyCopies
 from node.privacy.finder import SubjectFinder
 from node.privacy.orders import Orders
 from node.privacy.tiers import build_tiers, drop_scope
@@ -182,6 +183,7 @@ def compose(
         writing=parts.writing,
         erasure=parts.erasure,
         mesh=parts.mesh,
+        only_copies=OnlyCopies(parts.mesh),
         metrics=parts.metrics,
         workers=workers,
         recall_log=parts.recall_log,

@@ -16,6 +16,7 @@ from node.admin import keyring_start
 from node.embed.embedder_health import PROBE_INTERVAL_S
 from node.memory.items import outdated
 from node.memory.superseding import corrections
+from node.monitoring import only_copies
 from node.monitoring.gauges import measure
 from node.process import heap_trim
 from node.process.failover_state import Failover
@@ -104,6 +105,7 @@ def _jobs(services: Services) -> list[_Job]:
         _Job("idle sessions", 60.0, services.sessions.end_idle, first_after_s=PEERS_S),
         _Job("shared items", outdated.REVIEW_S, partial(outdated.review, services.writing)),
         _Job("gauges", 5.0, partial(measure, services)),
+        _Job("only copies", only_copies.FOLLOW_S, services.only_copies.follow),
         _Job("agent interests", RECIPIENTS_S, services.writing.subscriptions.update),
         _Job("embedder probe", PROBE_INTERVAL_S, probe, idle_interval_s=RECHECK_S),
     ]

@@ -346,6 +346,8 @@ export const T = {
     projects: "Projects",
     members: "Other nodes",
     alive: (alive, all) => `${alive} of ${all} alive`,
+    onlyHere: "Shared memories on this disk only",
+    notCounted: "not counted yet",
     snapshot: "Last snapshot",
     rates: "Calls per second",
     latency: "95th percentile latency (ms)",
@@ -448,7 +450,7 @@ export const T = {
   },
   mesh: {
     title: "Other nodes",
-    none: "This node has no peers yet. Invite one with `mnemesh project admit`.",
+    none: "This node has no peers yet. Invite one with `mnemesh invite PROJECT`.",
     node: "Node",
     status: "Status",
     link: "Connection",
@@ -456,6 +458,19 @@ export const T = {
     inStep: "In step",
     steps: { true: "yes", false: "no" },
     backlog: "Backlog",
+    deletions: "Deletions waiting",
+    whichDeletions: ({ forgotten, unshared, erasures }) =>
+      listed([
+        forgotten && counted(forgotten, "forgotten memory", "forgotten memories"),
+        unshared && counted(unshared, "unshared memory", "unshared memories"),
+        erasures && counted(erasures, "erasure", "erasures"),
+      ].filter(Boolean)),
+    onlyHere: (count) => {
+      if (count === null) return "The shared memories that exist only on this node's disk are not counted yet.";
+      if (!count) return "No shared memory exists only on this node's disk.";
+      return `${counted(count, "shared memory exists", "shared memories exist")} only on this node's disk.`;
+    },
+    aboutBacklog: "The backlog is what this node has yet to deliver. A member that returns also fetches what other members got in its absence.",
     drawing: {
       title: "Links of this node",
       own: "this node",

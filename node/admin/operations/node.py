@@ -33,6 +33,7 @@ from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
 from node.config.load import ConfigError
 from node.config.reload import RowsDue
+from node.monitoring import at_risk
 from node.monitoring.agreement_problems import went_back_problems
 from node.monitoring.mesh_problems import quarantine_problems
 from node.validation import field_error
@@ -43,6 +44,7 @@ from storage.model import OWNERS, NodeId, Scope, ScopeKind, iso_time
 from storage.postgres.pool import Tx
 from storage.rows.local import issued_tokens
 from storage.rows.local.issued_tokens import IssuedToken
+from storage.rows.mesh import outbox
 
 MAX_TOKENS: Final = 1_000
 """Maximum tokens listed."""
@@ -110,6 +112,15 @@ class NodeIdentity(Result):
     name: str
 
 
+class WaitingDeletions(Result):
+    """The deletions that a member has not confirmed; its copies remain until it does."""
+
+    forgotten: int  # memories
+    unshared: int  # memories
+    erasures: int
+    since: Time  # when the oldest began to wait
+
+
 class Member(Result):
     """Another node of the mesh."""
 
@@ -135,6 +146,7 @@ class Member(Result):
     version: str | None  # of mnemesh; null if it has named none since this node started
     outdated: bool  # it speaks another protocol, and counts as offline
     in_step: bool | None  # whether this node has all that it wants from there; null if not compared
+    deletions: WaitingDeletions | None  # null if none waits for it
 
 
 class Quarantine(Result):
@@ -151,6 +163,7 @@ class MemberList(Result):
 
     members: list[Member]
     quarantines: list[Quarantine]
+    only_here: int | None  # as in the status: shared memories that no member has confirmed
 
 
 class ChangedSetting(Result):
@@ -254,7 +267,12 @@ async def members(call: Call, given: Nothing) -> MemberList:
     """The nodes of the mesh as this one sees them."""
     mesh = call.services.mesh
     access = mesh.replica.access.current
+    counts = await at_risk.count_only_here(call.services)
+    deletions = await call.services.db.read(outbox.waiting_deletions)
     waiting = await views.backlog(mesh)
+    queued = mesh.walks.backlog() + mesh.walks.owed()
+    for peer in access.nodes():  # what was written while a member was away is in no queue
+        waiting[peer] += max(0, at_risk.lacking(mesh, peer, counts or {}) - queued[peer])
     holders = [(one.name, mesh.links.roster.key_holders(one)) for one in access.projects.values()]
     listed = [
         Member(
@@ -280,13 +298,22 @@ async def members(call: Call, given: Nothing) -> MemberList:
             version=views.member_version(mesh, each.node_id),
             outdated=each.node_id in mesh.links.outdated,
             in_step=mesh.agreement.with_member(each.node_id),
+            deletions=_deletions(deletions.get(each.node_id)),
         )
         for each in views.members(mesh)
     ]
     paused = [*went_back_problems(mesh), *quarantine_problems(mesh)]
     return MemberList(
-        listed, [Quarantine(one.project, one.peer, one.text, one.todo) for one in paused]
+        listed,
+        [Quarantine(one.project, one.peer, one.text, one.todo) for one in paused],
+        None if counts is None else sum(each.memories for each in counts.values()),
     )
+
+
+def _deletions(found: outbox.WaitingDeletions | None) -> WaitingDeletions | None:
+    if found is None:
+        return None
+    return WaitingDeletions(found.forgotten, found.unshared, found.erasures, iso_time(found.since))
 
 
 def _model_of(mesh: GossipContext, peer: NodeId) -> str | None:

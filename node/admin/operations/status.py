@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
@@ -20,16 +21,18 @@ from node.api.inputs import Input, Names, Nothing
 from node.api.operation import Call, operation
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
+from node.monitoring import at_risk
 from node.monitoring.agreement_problems import catch_up_warnings
-from node.monitoring.mesh_problems import erasure_warnings, key_warnings
+from node.monitoring.mesh_problems import key_warnings
+from node.monitoring.only_copies import OnlyHere
 from node.monitoring.problem_checks import check_problems
 from node.monitoring.sharing_hints import sharing_warnings
 from node.monitoring.token_expiry import token_warnings
 from node.process.roles import Role
 from node.telemetry.problem_list import NodeProblem
 from node.version import VERSION
-from storage.errors import InvalidInput, MnemeshError, NotActive, Unavailable
-from storage.model import iso_time
+from storage.errors import InvalidInput, MnemeshError, NotActive
+from storage.model import ProjectId, iso_time
 from storage.rows.local import node_state
 
 PROBE_S: Final = 2.0
@@ -267,7 +270,8 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
     services = call.services
     graph = services.index.residency.graph.stats()
     disk = shutil.disk_usage(services.workspace.root)
-    only_here = await _only_here(call)
+    counts = await at_risk.count_only_here(services)
+    only_here = None if counts is None else sum(each.memories for each in counts.values())
     return NodeStatus(
         node_id=services.local.node_id.hex(),
         mesh_id=services.local.mesh_id,
@@ -284,7 +288,7 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         mesh=msgspec.convert({**views.status(services.mesh), "only_here": only_here}, MeshStatus),
         problems=[*map(_problem, await check_problems(services))],
         name=own_name(services.mesh.replica),
-        warnings=[*map(_problem, await _warnings(call))],
+        warnings=[*map(_problem, await _warnings(call, counts or {}))],
         role=services.lifecycle.role,
         version=VERSION,
         model_switch=switch_info(call) or UNSET,
@@ -292,10 +296,11 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
     )
 
 
-async def _warnings(call: Call) -> list[NodeProblem]:
+async def _warnings(call: Call, counts: Mapping[ProjectId, OnlyHere]) -> list[NodeProblem]:
     is_active = call.services.lifecycle.role is Role.ACTIVE
     return [
-        *await erasure_warnings(call.services),
+        *(at_risk.copy_warnings(call.services, counts) if is_active else ()),
+        *(await at_risk.deletion_warnings(call.services) if is_active else ()),
         *(catch_up_warnings(call.services.mesh) if is_active else ()),
         *key_warnings(call.services.mesh),
         *await sharing_warnings(call.services),
@@ -311,16 +316,6 @@ async def _erased_bytes(call: Call) -> Omittable[ErasedBytes]:
     if found is None:
         return UNSET
     return ErasedBytes(found.erasures, iso_time(found.due), found.waits_for)
-
-
-async def _only_here(call: Call) -> int | None:
-    """None while the database does not answer, which the list of problems explains."""
-    with trio.move_on_after(PROBE_S):
-        try:
-            return await views.only_here(call.services.mesh)
-        except Unavailable:
-            return None
-    return None
 
 
 def _problem(found: NodeProblem) -> ProblemInfo:

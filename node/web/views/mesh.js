@@ -49,7 +49,8 @@ export default function Mesh({ query, me }) {
   const mesh = members.data;
   const counted = useAnswer(async () => traffic(await getMetrics(...Object.keys(T.mesh.counters))), [], EVERY_S);
   return html`<div><h1>${T.mesh.title}</h1>
-    <${Answer} of=${members}>${({ members: rows, quarantines }) => html`
+    <${Answer} of=${members}>${({ members: rows, quarantines, only_here: onlyHere }) => html`
+      ${(rows.length > 0 || onlyHere > 0) && html`<p class=${onlyHere ? "fault" : "quiet"}>${T.mesh.onlyHere(onlyHere)}</p>`}
       <${MeshDrawing} mesh=${mesh} title=${T.mesh.drawing.title} />
       <${Table}
       name=${T.mesh.title}
@@ -61,6 +62,7 @@ export default function Mesh({ query, me }) {
         [T.mesh.link, (row) => (row.relay ? html`${T.mesh.via} <${NodeName} mesh=${mesh} id=${row.relay} />` : row.connection || (row.status === "alive" ? T.mesh.drawing.routes.onDemand : "–"))],
         [T.mesh.inStep, (row) => T.mesh.steps[row.in_step] ?? "–"],
         [T.mesh.backlog, (row) => number(row.backlog)],
+        [T.mesh.deletions, ({ deletions }) => (deletions ? html`${T.mesh.whichDeletions(deletions)}, ${T.now.since} <${When} at=${deletions.since} />` : "–")],
         [T.mesh.contact, (row) => html`<${When} at=${row.last_contact} />`],
         [T.mesh.projects, (row) => row.projects.join(", ")],
         [T.mesh.interests, (row) => row.profile_entries],
@@ -68,7 +70,7 @@ export default function Mesh({ query, me }) {
         [T.mesh.clock, (row) => row.clock_ahead_s],
         [T.mesh.skipped, (row) => Object.entries(row.skipped).map((each) => each.join(" ")).join(", ") || "–"],
       ]} />
-      ${rows.length > 0 && html`<p class="quiet">${T.mesh.near}</p>`}
+      ${rows.length > 0 && html`<p class="quiet">${T.mesh.aboutBacklog} ${T.mesh.near}</p>`}
       ${quarantines.length > 0 && html`<h2>${T.mesh.quarantines}</h2>
         <ul class="problems">${quarantines.map((each) => html`<${Quarantine} of=${each} mesh=${mesh} />`)}</ul>`}`}<//>
     ${!failed(members) && html`<h2>${T.mesh.traffic}</h2>

@@ -146,7 +146,7 @@ async function waiting(scope, me) {
 }
 
 function Attention({ status, scope, me }) {
-  const found = useAnswer(() => waiting(scope, me), []);
+  const found = useAnswer(() => waiting(scope, me), [], EVERY_S);
   const node = status.data;
   const problems = node?.problems || [];
   const warnings = node?.warnings || [];
@@ -179,6 +179,7 @@ export default function Now({ scope, me }) {
         [T.now.agents, node.agents.join(", ")],
         [T.now.projects, node.projects.join(", ") || null],
         [T.now.members, node.mesh?.members ? T.now.alive(node.mesh.alive, node.mesh.members) : null],
+        [T.now.onlyHere, node.projects.length ? (node.mesh.only_here === null ? T.now.notCounted : number(node.mesh.only_here)) : null],
         [T.now.model, node.model.split("@")[0]],
         [T.now.started, html`<${When} at=${node.startedAt} />`],
         [T.now.snapshot, html`<${When} at=${node.hot.snapshot_at} />`],

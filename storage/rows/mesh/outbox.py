@@ -48,6 +48,19 @@ class Version(NamedTuple):
     sender: NodeId | None = None
 
 
+class WaitingDeletions(NamedTuple):
+    """What a peer has yet to delete."""
+
+    forgotten: int  # memories
+    unshared: int  # memories
+    erasures: int
+    since: datetime  # when the oldest was queued
+
+    @property
+    def total(self) -> int:
+        return self.forgotten + self.unshared + self.erasures
+
+
 async def enqueue(
     tx: Tx,
     topic: OutboxTopic,
@@ -201,12 +214,10 @@ async def has_documents(tx: Tx, *, except_prefix: bytes) -> bool:
     return bool(await tx.fetchval(SQL.has_documents, prefix=except_prefix))
 
 
-async def late_deletions(
-    tx: Tx, before: datetime, limit: int
-) -> list[tuple[NodeId, int, datetime]]:
-    """(peer, count, oldest time) of unacknowledged fences, notices and tombstones before a time."""
-    rows = await tx.fetch(SQL.late_deletions, before=before, limit=limit)
-    return [(row["peer"], row["n"], row["oldest"]) for row in rows]
+async def waiting_deletions(tx: Tx) -> dict[NodeId, WaitingDeletions]:
+    """The unacknowledged deletions by peer, the longest wait first."""
+    rows = await tx.fetch(SQL.waiting_deletions)
+    return {peer: WaitingDeletions(*counts) for peer, *counts in rows}
 
 
 async def backlog(tx: Tx) -> dict[NodeId, int]:

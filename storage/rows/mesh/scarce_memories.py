@@ -33,6 +33,15 @@ class ScarceMemory(NamedTuple):
     diff_id: bytes | None  # of its current version; None once that has expired
 
 
+class Sharing(NamedTuple):
+    """A project as a node shares in it; `with_users` includes the shared memories of users."""
+
+    project_id: ProjectId
+    node_id: NodeId
+    members: frozenset[NodeId]  # without the node itself
+    with_users: bool
+
+
 async def page(
     tx: Tx,
     project_id: ProjectId,
@@ -84,3 +93,42 @@ async def count_only_here(
         limit=MAX_COUNTED,
     )
     return found
+
+
+async def oldest_writer(tx: Tx) -> int:
+    """The id of a transaction before which all have ended."""
+    found: int = await tx.fetchval(SQL.oldest_writer)
+    return found
+
+
+async def only_here_after(
+    tx: Tx, sharing: Sharing, after: bytes, now: datetime
+) -> tuple[dict[MemoryId, datetime], MemoryId | None]:
+    """The next memories that no member has confirmed, each with the time of its sharing.
+
+    Also returns the `after` of the next page, None after the last one.
+    """
+    last: MemoryId | None = await tx.fetchval(SQL.page_end, after=after, size=PAGE)
+    rows = await tx.fetch(
+        SQL.only_here_between, **_parameters(sharing), after=after, upto=last or LAST_ID, now=now
+    )
+    return {row["id"]: row["announced_at"] for row in rows}, last
+
+
+async def only_here_among(
+    tx: Tx, sharing: Sharing, ids: Collection[MemoryId], *, changed_since: int, now: datetime
+) -> dict[MemoryId, datetime]:
+    """Up to 100,000 such memories, among `ids` and the rows written since an `oldest_writer`."""
+    rows = await tx.fetch(
+        SQL.only_here_among,
+        **_parameters(sharing),
+        ids=list(ids),
+        since=changed_since,
+        now=now,
+        limit=MAX_COUNTED,
+    )
+    return {row["id"]: row["announced_at"] for row in rows}
+
+
+def _parameters(sharing: Sharing) -> dict[str, object]:
+    return sharing._asdict() | {"members": list(sharing.members)}

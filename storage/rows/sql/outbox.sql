@@ -100,11 +100,23 @@ SELECT EXISTS (
     SELECT FROM outbox WHERE state IN ('ready', 'sent') AND topic IN ('erasure.notice', 'erasure.document')
       AND substr(body, 1, length(:prefix::bytea)) <> :prefix::bytea);
 
--- name: late_deletions
--- Peers that have not acknowledged deletions from before a time.
-SELECT peer, count(*) AS n, min(created_at) AS oldest FROM outbox
-WHERE state IN ('ready', 'sent') AND topic IN ('gossip.fence', 'erasure.notice', 'gossip.tombstone') AND created_at < :before
-GROUP BY peer ORDER BY oldest, peer LIMIT :limit;
+-- name: waiting_deletions
+-- What each peer has yet to delete. The fence and the notices of an erasure count as one, and a revision
+-- counts if it is a withdrawal.
+SELECT o.peer, count(*) FILTER (WHERE o.topic = 'gossip.tombstone') AS forgotten,
+       count(*) FILTER (WHERE o.topic = 'gossip.revision') AS unshared,
+       count(DISTINCT CASE o.topic
+           WHEN 'gossip.fence' THEN o.subject
+           WHEN 'erasure.notice' THEN coalesce(
+               (SELECT convert_to(d.erasure_id, 'UTF8') FROM erasure_documents d WHERE d.sha256::bytea = o.subject), o.subject)
+       END) AS erasures,
+       min(o.created_at) AS since
+FROM outbox o
+WHERE o.state IN ('ready', 'sent')
+  AND (o.topic IN ('gossip.fence', 'erasure.notice', 'gossip.tombstone')
+       OR o.topic = 'gossip.revision'
+          AND (SELECT true FROM withdrawals w WHERE w.memory_id::bytea = o.subject AND int8send(w.hlc) = o.body LIMIT 1))
+GROUP BY o.peer ORDER BY since, o.peer;
 
 -- name: backlog
 -- The number of unacknowledged frames by peer, without the periodic ledger heads.

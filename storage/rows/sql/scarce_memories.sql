@@ -31,3 +31,22 @@ SELECT count(*) FROM (
                       WHERE h.memory_id = m.id AND h.state = 'stored' AND h.peer_id::bytea = ANY (:members::bytea[]))
     LIMIT :limit
 ) found;
+
+-- name: only_here_between
+-- Those in a range of ids that no member stores.
+SELECT m.id, m.announced_at FROM live_rows m
+WHERE m.id::bytea > :after::bytea AND m.id::bytea <= :upto::bytea AND {only_here};
+
+-- name: only_here_among
+-- Those that no member stores, among some ids and the rows that were written since a transaction.
+SELECT m.id, m.announced_at
+FROM (SELECT unnest(:ids::bytea[]) AS id
+      UNION
+      SELECT id::bytea FROM memories
+      WHERE changed >= :since::bigint::text::xid8 AND changed < pg_snapshot_xmax(pg_current_snapshot())) given
+CROSS JOIN LATERAL (SELECT m.id, m.announced_at FROM live_rows m WHERE m.id::bytea = given.id AND {only_here} OFFSET 0) m
+LIMIT :limit;
+
+-- name: oldest_writer
+-- The oldest transaction that may still be running.
+SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint;

@@ -55,7 +55,9 @@ def test_nodes_that_both_moved_are_linked_by_the_command_of_status() -> None:
         assert own.read_bytes() == pinned
         moved = problem(two, "address_changed")
         assert moved is not None
-        found = re.fullmatch(r"run on each member .*: `mnemesh (project address .*)`", moved["todo"])
+        found = re.fullmatch(
+            r"run on each member .*: `mnemesh (project address .*)`", moved["todo"]
+        )
         assert found is not None, moved
         say(one, *found[1].split())
         wait_until(lambda: member(one)["address"] == two.address, LINK_S, "the address")

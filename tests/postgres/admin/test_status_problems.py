@@ -167,7 +167,7 @@ async def test_an_overdue_erasure_and_waiting_deletions_are_named(edge: Edge) ->
     assert sorted(found) == ["deletions_waiting", "erasure_overdue"]
     assert found["erasure_overdue"]["erasure"] == started["erasure_id"]
     assert found["deletions_waiting"]["peer"] == PEER.hex()
-    assert "1 deletions" in found["deletions_waiting"]["text"]
+    assert "1 deletion (1 erasure)" in found["deletions_waiting"]["text"]
 
 
 async def test_a_forked_ledger_is_named_until_it_is_settled(edge: Edge) -> None:

@@ -11,7 +11,8 @@ from gossip.wire.hello import PROTOCOL_VERSION
 from node.access.authority import TRUSTED_LOCAL
 from node.agents.operations.tickets import RedeemInput, redeem_ticket
 from node.api.operation import Call
-from node.monitoring.mesh_problems import _way_back, link_problems
+from node.monitoring.at_risk import way_back
+from node.monitoring.mesh_problems import link_problems
 from storage.errors import Conflict
 from tests.postgres.gossip import test_complete_erasures
 from tests.postgres.gossip.test_complete_erasures import ANN, pair, places, team_on
@@ -45,7 +46,7 @@ async def test_the_status_names_the_member_and_the_node_to_upgrade(town: Town, r
     assert release in problem.text
     assert upgraded in problem.todo
     assert views.member_version(lab.mesh, office.id) == release
-    assert _way_back(lab.services, office.id) == problem.todo
+    assert way_back(lab.mesh, office.id) == problem.todo
     assert lab.mesh.links.live() == office.mesh.links.live() == ()
     assert lab.count("old_peer_refused_total") > 0
 

@@ -9,6 +9,7 @@ import { ExportUser } from "./export_user.js";
 import { KeepUser } from "./officer/keep_user.js";
 import { Outcome } from "./officer/outcome.js";
 import { O } from "./officer/texts.js";
+import { UserState, useUserState } from "./officer/user_state.js";
 import { Answer, Table, isWhole, number, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 import { WorkState, useWork } from "./work.js";
@@ -33,7 +34,9 @@ function FoundUser({ user: { user_id: id, agents: holders }, found, me, answerin
   const ofProjects = choices.filter((each) => each.fields.project); // only these reach other nodes' agents
   const owners = [...ofProjects, ...choices.filter((each) => each.fields.agent_id)].toSorted((a, b) => covered(b) - covered(a));
   const mayKeep = isWhole(me) && owners.length > 0;
-  const kept = (outcome) => {
+  const state = useUserState(id, me);
+  const kept = async (outcome) => {
+    await state.reload();
     open(null);
     show(outcome);
   };
@@ -58,7 +61,8 @@ function FoundUser({ user: { user_id: id, agents: holders }, found, me, answerin
     ${asking && html`<${EraseUser} user=${id} choices=${choices} me=${me} answering=${answering} erased=${erased} cancel=${() => open(null)} />`}
     ${opened === "keep" && html`<${KeepUser} user=${id} choices=${owners} answering=${answering} finish=${kept} cancel=${() => open(null)} />`}
     <${WorkState} of=${exporting} />
-    <${Outcome} result=${result} show=${show} />
+    <${Outcome} result=${result} />
+    <${UserState} of=${state} changed=${() => show(null)} me=${me} />
   </article>`;
 }
 

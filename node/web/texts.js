@@ -95,6 +95,8 @@ export const T = {
     find: "Find by ID",
     none: "This agent has no users yet. A user appears here after the first call with their `user_id`.",
     noMatch: "No user's ID contains this text.",
+    leftOut: "Users who are restricted or being erased are not listed.",
+    restricted: "See who is restricted",
     choose: "Enter a user's ID above.",
     counts: ({ memories, sessions }) => `${counted(memories, "memory", "memories")} · ${counted(sessions, "session", "sessions")} · last active`,
     unknown: "This agent can read nothing for this ID. IDs are compared exactly, and restricted data is hidden.",

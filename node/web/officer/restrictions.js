@@ -1,12 +1,11 @@
-/** Reads, places and lifts restrictions of memories on all nodes, in batches that this node accepts. */
+/** Reads, places and lifts restrictions of memories on all nodes, in lists that this node accepts. */
 import { get, post } from "../api.js";
 import { withinRateLimit } from "../work.js";
-import { changedOn, outcomesOf, resultOf } from "./outcome.js";
-import { causeOf, inPieces } from "./search.js";
+import { changedElsewhere, resultOf } from "./outcome.js";
+import { inPieces } from "./search.js";
 import { O } from "./texts.js";
 
-const BATCH = 500;
-const MOST_OF_A_NODE = 10_000;
+const MOST_LISTED = 10_000;
 
 async function restrictedAt(node) {
   const memories = [];
@@ -18,48 +17,44 @@ async function restrictedAt(node) {
   return { memories, members: page.members ?? {} };
 }
 
-/**
- * The restricted `memories`, each with its `node` unless that is this one, and `sentences` about the nodes that were not
- * read. After a search, only the `searched` nodes with matches are asked.
- */
+/** The restricted memories of this node and of the `searched` nodes with matches, each with its `node` unless that is this one. */
 export async function restrictedMemories(searched) {
   const own = await restrictedAt(undefined);
-  const members = Object.entries(own.members).filter(([id]) => searched?.some((node) => node.id === id && node.matches.length) ?? true);
-  const others = await Promise.allSettled(members.map(([id]) => restrictedAt(id)));
-  const sentences = others.map(({ reason }, at) => reason && O.reach.missed({ name: members[at][1], why: causeOf(reason) }));
-  const memories = [...own.memories, ...others.flatMap(({ value }) => value?.memories ?? [])];
-  return { memories, sentences: sentences.filter(Boolean), hasMembers: members.length > 0 };
+  const members = Object.keys(own.members).filter((id) => searched.some((node) => node.id === id && node.matches.length));
+  const others = await Promise.allSettled(members.map((id) => restrictedAt(id))); // one that has gone down leaves its matches unmarked
+  return [...own.memories, ...others.flatMap(({ value }) => value?.memories ?? [])];
 }
 
-/** The last call has all that concerns other nodes, so that a node that is down is waited for once. */
-async function inBatches(path, { memories = [], elsewhere, ...request }, report) {
-  const bodies = inPieces(memories, BATCH).map((ids) => ({ memories: ids }));
-  const last = { ...bodies.pop(), elsewhere, ...request };
+/** One call for each list of `items`, with the body that `bodyOf` makes of it. */
+async function inLists(path, items, bodyOf, report) {
   const answers = [];
-  for (const body of [...bodies, last]) {
-    const done = answers.length * BATCH;
-    if (memories.length) report({ text: O.selection.progress(done, memories.length), done, of: memories.length });
-    answers.push(await withinRateLimit(() => post(path, body), report));
+  for (const list of inPieces(items, MOST_LISTED)) {
+    const done = answers.length * MOST_LISTED;
+    report({ text: O.selection.progress(done, items.length), done, of: items.length });
+    answers.push(await withinRateLimit(() => post(path, bodyOf(list)), report));
   }
   return answers;
 }
 
-/** `fields` are those of a call, with any number of `memories`. Returns what `Outcome` shows. */
-export async function restrict(fields, leftOut, report) {
-  const answers = await inBatches("/api/restrictions", fields, report);
-  const nodes = outcomesOf(answers);
-  const count = answers.flatMap((each) => each.restricted).length + changedOn(nodes);
-  return resultOf(O.restrict.done(count), nodes, (again) => restrict(fields, leftOut, again), leftOut);
+/** `bodyOf` gives the request for some of the `matches`. Returns what `Outcome` shows. */
+export async function restrict(matches, bodyOf, leftOut, report) {
+  const answers = await inLists("/api/restrictions", matches, bodyOf, report);
+  const count = answers.flatMap((each) => each.restricted).length + changedElsewhere(answers);
+  return resultOf(O.restrict.done(count), answers, leftOut);
+}
+
+function liftBody(memories) {
+  const idsOf = (some) => some.map((each) => each.id);
+  const here = idsOf(memories.filter((each) => !each.node));
+  const byNode = Map.groupBy(memories.filter((each) => each.node), (each) => each.node);
+  const elsewhere = [...byNode].map(([node, theirs]) => ({ node_id: node, memories: idsOf(theirs) }));
+  return { memories: here.length ? here : undefined, elsewhere: elsewhere.length ? elsewhere : undefined };
 }
 
 /** `memories` are from `restrictedMemories`. Returns what `Outcome` shows. */
 export async function lift(memories, report) {
-  const idsOf = (some) => some.map((each) => each.id);
-  const byNode = Map.groupBy(memories.filter((each) => each.node), (each) => each.node);
-  const elsewhere = [...byNode].flatMap(([node, theirs]) => inPieces(idsOf(theirs), MOST_OF_A_NODE).map((ids) => ({ node_id: node, memories: ids })));
-  const fields = { memories: idsOf(memories.filter((each) => !each.node)), elsewhere: elsewhere.length ? elsewhere : undefined };
-  const answers = await inBatches("/api/restrictions/lift", fields, report);
-  const nodes = outcomesOf(answers);
-  const count = answers.flatMap((each) => each.lifted).length + changedOn(nodes);
-  return resultOf(O.lift.done(count), nodes, (again) => lift(memories, again));
+  const answers = await inLists("/api/restrictions/lift", memories, liftBody, report);
+  const count = answers.flatMap((each) => each.lifted).length + changedElsewhere(answers);
+  const stay = answers.every((each) => each.complete) ? memories.length - count : 0;
+  return resultOf(O.lift.done(count), answers, stay > 0 ? [O.lift.stay(stay)] : []);
 }

@@ -6,7 +6,7 @@ import { Confirm, Panel, WorkState, useWork, withinRateLimit } from "../work.js"
 import { T } from "../texts.js";
 import { EraseSelection } from "./erase_selection.js";
 import { HoldFields, holdFacts } from "./hold_form.js";
-import { LeftOut, Outcome, outcomesOf, resultOf } from "./outcome.js";
+import { LeftOut, Outcome, resultOf } from "./outcome.js";
 import { saveCopy } from "./person_copy.js";
 import { lift, restrict, restrictedMemories } from "./restrictions.js";
 import { listFile, selectionFields } from "./search.js";
@@ -20,7 +20,7 @@ function covered({ ticked, nodes }) {
   const queries = ticked.length - memories.length;
   const unsearched = nodes.filter((node) => node.state !== "searched").map((node) => node.name);
   const sentences = [unsearched.length > 0 && S.notSearched(unsearched), queries > 0 && S.queries(queries)].filter(Boolean);
-  return { count: memories.length, fields: selectionFields(memories, nodes), sentences };
+  return { memories, count: memories.length, fields: selectionFields(memories, nodes), sentences };
 }
 
 const OnlyQueries = ({ title, sentences, cancel }) => html`<${Panel} title=${title}>
@@ -28,9 +28,10 @@ const OnlyQueries = ({ title, sentences, cancel }) => html`<${Panel} title=${tit
   <p><button class="plain" onClick=${cancel}>${T.close}</button></p><//>`;
 
 function Restrict({ selection, answering, finish, cancel }) {
-  const { count, fields, sentences } = covered(selection);
+  const { memories, count, sentences } = covered(selection);
   if (!count) return html`<${OnlyQueries} title=${O.restrict.title} sentences=${sentences} cancel=${cancel} />`;
-  const act = async (_, report) => finish(await restrict({ ...fields, subject_request: answering.request?.request }, sentences, report));
+  const bodyOf = (some) => ({ ...selectionFields(some, selection.nodes), subject_request: answering.request?.request });
+  const act = async (_, report) => finish(await restrict(memories, bodyOf, sentences, report));
   return html`<${Confirm} texts=${{ ...O.restrict, ask: O.restrict.ask(count) }} act=${act} cancel=${cancel}>
     <${LeftOut} sentences=${sentences} /><//>`;
 }
@@ -43,7 +44,7 @@ function Lift({ selection, restricted, finish, cancel }) {
 
 async function placeHold(body, sentences, report) {
   const hold = await withinRateLimit(() => post("/api/holds", body), report);
-  return resultOf(O.hold.done(hold), outcomesOf([hold]), (again) => placeHold({ ...body, repeats: hold.hold }, sentences, again), sentences);
+  return resultOf(O.hold.done(hold), [hold], sentences);
 }
 
 function Hold({ selection, answering, finish, cancel }) {
@@ -64,7 +65,7 @@ export function SelectionActions({ selection, total, restricted, markRestricted,
   const [result, show] = useState(null);
   const exporting = useWork();
   const isOfNode = mayReadRegister(me);
-  const readMarks = async () => markRestricted(new Map((await restrictedMemories(nodes)).memories.map((each) => [each.id, each])));
+  const readMarks = async () => markRestricted(new Map((await restrictedMemories(nodes)).map((each) => [each.id, each])));
   const marks = useAnswer(async () => isOfNode && readMarks(), []);
 
   const finish = (outcome) => {
@@ -99,6 +100,6 @@ export function SelectionActions({ selection, total, restricted, markRestricted,
     </p>
     ${marks.fault && html`<${Fault} fault=${marks.fault} />`}
     <${WorkState} of=${exporting} />
-    <${Outcome} result=${result} show=${finish} />
+    <${Outcome} result=${result} />
     ${Form && html`<${Form} selection=${selection} restricted=${restricted} me=${me} finish=${finish} cancel=${() => open(null)} ...${given} />`}`;
 }

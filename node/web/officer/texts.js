@@ -249,7 +249,10 @@ export const O = {
   },
   reach: {
     reached: (nodes) => `This also covers ${listed(nodes)}.`,
-    missed: ({ name, why, changed }) => `The node ${name} was ${changed === undefined ? "not" : "only partly"} reached, because ${why}.`,
+    unconfirmed: ({ name, state, why }) => {
+      if (state === "waiting") return `The node ${name} has not confirmed this yet, and gets it as soon as it is reached.`;
+      return `The node ${name} has ${state === "partial" ? "done only a part of" : "refused"} this, because ${why}.`;
+    },
   },
   restrict: {
     title: "Restrict the selection",
@@ -260,12 +263,13 @@ export const O = {
   lift: {
     title: "Lift the restriction",
     ask: (count) => `This lets agents read ${memories(count)} again. Inform the person first.`,
+    stay: (count) => `${counted(count, "memory stays", "memories stay")} hidden by another restriction, such as that of a user. "Holds" lists it.`,
     yes: "Lift",
     done: (count) => `The restriction is lifted, and agents can read ${memories(count)} again.`,
   },
   hold: {
     title: "Place a legal hold",
-    ask: (count) => `This protects ${memories(count)} from every deletion until the hold is released, on every node that allows this one.`,
+    ask: (count) => `This protects ${memories(count)} from every deletion until the hold is released, on every node.`,
     by: "Ticket or office",
     yes: "Place the hold",
     done: (hold) => `Hold ${hold.hold} protects ${memories(hold.memories)}.`,
@@ -274,65 +278,80 @@ export const O = {
     open: "Restrict or hold …",
     title: "Restrict or hold this user",
     action: "Action",
-    actions: { restrict: "Restrict", unrestrict: "Lift the restriction", hold: "Place a legal hold" },
+    actions: { restrict: "Restrict", hold: "Place a legal hold" },
     whose: "For",
     everywhere: "all agents on all nodes",
+    limited: "This does not cover what other agents store for the same user.",
     restrict: {
-      ask: "This hides the user's memories from all agents, and refuses new ones until you lift the restriction. Unless it is for one agent, it reaches every node that allows this one.",
+      ask: "This hides the user's memories, and refuses new ones until you lift the restriction. A node that is down gets it when it returns.",
       yes: "Restrict",
-      done: (count) => `The user is restricted, which hides ${memories(count)} more.`,
-    },
-    unrestrict: {
-      ask: "This lets agents read and store the user's memories again. Inform the person first.",
-      yes: "Lift",
-      done: (count) => `The restriction is lifted, and agents can read ${memories(count)} again.`,
+      done: (count) => `The restriction is placed, and has hidden ${counted(count, "more memory", "more memories")}.`,
     },
     hold: {
-      ask: "This protects the user's present and future memories from every deletion until the hold is released, on every node that allows this one.",
+      ask: "This protects the user's present and future memories from every deletion until the hold is released. A node that is down gets it when it returns.",
       yes: "Place the hold",
-      done: ({ hold }) => `Hold ${hold} protects the user's memories.`,
+      done: ({ hold }) => `Hold ${hold} is placed.`,
     },
+  },
+  userState: {
+    title: "Holds and restrictions of this user",
+    held: {
+      none: "No legal hold covers this user.",
+      user: "This user is under a legal hold.",
+      some: "A legal hold covers data of this user.",
+      ending: "The release of a hold has not reached every node.",
+    },
+    restricted: {
+      none: "The user is not restricted.",
+      user: "The user is restricted.",
+      some: "Some of the user's memories are restricted.",
+      ending: "The lifting of a restriction has not reached every node.",
+    },
+    erasing: "An erasure of this user has not been confirmed by every node.",
   },
   holds: {
     title: "Holds and restrictions",
-    about: "Releasing or lifting one also reaches the other nodes. To place one, or to lift all restrictions of one person, first find the user or what is written about them.",
+    about: "Each one reaches the other nodes by itself, and so does its end. To place one, first find the user or what is written about them.",
     find: "Find the data",
-    holds: "Legal holds",
-    noHolds: "No legal holds.",
-    number: "Hold",
     covers: "Covers",
-    covered: ({ covers, name, memories: count }) => {
-      if (name) return `${covers} ${name}`;
-      return covers === "memory" ? memories(count ?? 0) : `one ${covers}`;
+    forOwner: (name) => `for ${name ?? "all agents"}`,
+    covered: ({ covers, name, user_id: user, memories: count }) => {
+      if (covers === "user") return `${user === null ? "a user whose ID this node does not have" : `the user ${user}`}, ${O.holds.forOwner(name)}`;
+      if (covers === "memory") return memories(count ?? 0);
+      return name ? `the ${covers} ${name}` : `one ${covers}`;
     },
+    state: "State",
+    inForce: "In force",
+    notEverywhere: (state) => `${state}, but not on every node`,
+    confirmedBy: (nodes) => `Confirmed by ${listed(nodes)}.`,
+    placedOn: (node) => `It was placed on ${node}.`,
     ground: "Ground",
     by: "Placed by",
     placed: "Placed",
     review: "Review on",
     action: "Action",
-    release: ({ hold }) => ({
+    ofHolds: {
+      name: "Legal holds",
+      none: "No legal holds.",
+      number: "Hold",
+      ended: "Released",
       open: "Release …",
-      title: `Release hold ${hold}`,
-      ask: `This releases hold ${hold}. Records that only this hold has kept from an erasure are permanently deleted within seconds.`,
+      title: (number) => `Release hold ${number}`,
+      ask: (number, covered) => `This releases hold ${number}, which covers ${covered}. Records that only this hold has kept from an erasure are permanently deleted within seconds.`,
       yes: "Release",
-    }),
-    released: (hold) => `Hold ${hold} is released.`,
-    releasedHolds: "Released holds",
-    releasedOn: "Released",
-    releaseAgain: ({ hold }) => ({
-      open: "Release on other nodes …",
-      title: `Release on other nodes: hold ${hold}`,
-      ask: `A node that was not reached when hold ${hold} was released still has its part. This asks every node again.`,
-      yes: "Release",
-    }),
-    restrictions: "Restrictions",
-    noRestrictions: "No restricted memories.",
-    restricted: "Restricted",
-    memories: "Memories",
-    agents: "Agents",
-    lift: "Lift …",
-    usersStay: "A user who was restricted by ID can store nothing new until you lift that beside their ID.",
-    liftOf: (time) => `Lift the restriction of ${time}`,
+      done: (number) => `Hold ${number} is released.`,
+    },
+    ofRestrictions: {
+      name: "Restrictions",
+      none: "No restrictions.",
+      number: "Restriction",
+      ended: "Lifted",
+      open: "Lift …",
+      title: (number) => `Lift restriction ${number}`,
+      ask: (number, covered) => `This lifts restriction ${number}, which covers ${covered}. Agents can use that data again, unless another restriction covers it. Inform the person first.`,
+      yes: "Lift",
+      done: (number) => `Restriction ${number} is lifted.`,
+    },
   },
   preview: {
     title: "What this node would delete",

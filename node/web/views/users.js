@@ -1,13 +1,13 @@
 /** An agent's end users, the most recently active first. */
 import { html, useState } from "../vendor/preact.js";
 import { get } from "../api.js";
-import { Answer, Pager, Table, When, number, useAnswer, useCursors } from "../parts.js";
+import { Answer, Pager, Table, When, mayReadRegister, number, useAnswer, useCursors } from "../parts.js";
 import { UserLink, useSettled } from "../scope.js";
 import { T } from "../texts.js";
 
 const U = T.users;
 
-export default function Users({ scope }) {
+export default function Users({ scope, me }) {
   const [typed, type] = useState("");
   const contains = useSettled(typed);
   const pages = useCursors(contains);
@@ -25,5 +25,6 @@ export default function Users({ scope }) {
         [T.views.sessions, (row) => number(row.sessions), "number"],
         [T.sessions.active, (row) => html`<${When} at=${row.active_at} />`],
       ]} />
-      <${Pager} pages=${pages} next=${page.nextCursor} />`}<//></div>`;
+      <${Pager} pages=${pages} next=${page.nextCursor} />`}<//>
+    <p class="quiet">${U.leftOut} ${mayReadRegister(me) && html`<a href="#/holds">${U.restricted}</a>`}</p></div>`;
 }

@@ -9,8 +9,9 @@ import { ExportUser } from "./export_user.js";
 import { KeepUser } from "./officer/keep_user.js";
 import { Outcome } from "./officer/outcome.js";
 import { O } from "./officer/texts.js";
+import { UserPlaces } from "./officer/user_places.js";
 import { UserState, useUserState } from "./officer/user_state.js";
-import { Answer, Table, isWhole, number, useAnswer } from "./parts.js";
+import { Answer, isWhole, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 import { WorkState, useWork } from "./work.js";
 
@@ -50,13 +51,7 @@ function FoundUser({ user: { user_id: id, agents: holders }, found, me, answerin
       </p>`}
     </div>
     ${UNSEEN.test(id) && html`<p class="quiet">${F.unseen}</p>`}
-    <${Table} name=${F.holders(id)} rows=${holders} none=${F.nothing} columns=${[
-      [T.agent, (row) => html`<bdi>${row.node ? F.elsewhere(row) : row.name}</bdi>`, "lead"],
-      [T.memory.project, (row) => row.project || "–"],
-      [T.views.memories, (row) => number(row.memories), "number"],
-      [T.views.sessions, (row) => number(row.sessions), "number"],
-      [F.otherRecords, (row) => number(row.other_records), "number"],
-    ]} />
+    <${UserPlaces} user=${id} holders=${holders} />
     ${asking && !holders.length && html`<p class="quiet">${F.erasedBefore}</p>`}
     ${asking && html`<${EraseUser} user=${id} choices=${choices} me=${me} answering=${answering} erased=${erased} cancel=${() => open(null)} />`}
     ${opened === "keep" && html`<${KeepUser} user=${id} choices=${owners} answering=${answering} finish=${kept} cancel=${() => open(null)} />`}

@@ -103,7 +103,7 @@ export const T = {
     export: "Export",
     erased: "Erasure of a user",
     tabs: "This user",
-    tab: { profile: "Profile", sessions: "Sessions", memories: "Memories", context: "Try a prompt" },
+    tab: { profile: "Profile", sessions: "Sessions", memories: "Memories", context: "Try a prompt", places: "Where the data is" },
   },
   profile: {
     title: "Profile",

@@ -267,44 +267,66 @@ def test_a_restriction_and_a_hold(mesh: list[Node]) -> None:
         register(page, "ticket 4715", "gdpr-18")
         check_identity(page)
         card = find_cara(page)
+        expect(card).to_contain_text("No legal hold covers this user. The user is not restricted.")
         click(card, "Restrict or hold …")
         click(card, "Restrict")
-        expect(card).to_contain_text("hides 4 memories more. This also covers lisbon.")
-        expect(card).to_contain_text("The node oslo was not reached")
+        expect(card).to_contain_text("The restriction is placed, and has hidden 4 more memories.")
+        restriction = card.get_by_role("region", name="Restrictions")
+        expect(restriction).to_contain_text("In force, but not on every node")
+        expect(restriction).to_contain_text("The node oslo has not confirmed this yet")
         assert faults(page) == []
         assert berlin.api.get("/api/requests/1")["missing_nodes"] == ["oslo"]
-        restart(oslo, berlin)
-        click(card, "Try the other nodes again")
-        expect(card).to_contain_text("This also covers lisbon and oslo.")
-        assert counts("/api/restrictions", "memories") == [2, 2, 2]
-
         click(card, "Restrict or hold …")
         card.get_by_label("Action").select_option("hold")
         card.get_by_label("Ground").select_option("gdpr-17-3-e")
         click(card, "Place the hold")
-        expect(card).to_contain_text("Hold 1 protects the user's memories. This also covers")
+        expect(card).to_contain_text("This user is under a legal hold. The user is restricted.")
+
+        view(page, "Holds")
+        page.reload()
+        lists = [region(page, name) for name in ("Legal holds", "Restrictions")]
+        for each in lists:
+            expect(each).to_contain_text(f"{CARA} for all agents")
+            expect(each).to_contain_text("The node oslo has not confirmed this yet")
+        assert faults(page) == []
+        restart(oslo, berlin)
+        for each in lists:
+            expect(each).to_contain_text("Confirmed by lisbon and oslo.")
+        assert counts("/api/restrictions", "memories") == [2, 2, 2]
         assert counts("/api/holds", "holds") == [1, 1, 1]
-        page.go_back()
+        page.goto(f"{berlin.api.url}/ui/#/requests?id=1")
         expect(region(page, "Next step")).to_contain_text("Record the answer. Every step")
         expect(answer(page, "granted")).to_contain_text("no longer use it")
 
         oslo.stop()
         view(page, "Holds")
-        click(page, "Release hold 1")
-        click(page, "Release")
-        expect(page.get_by_role("main")).to_contain_text("Hold 1 is released. This also covers")
+        for name, button, state in (
+            ("Legal holds", "Release", "Released"),
+            ("Restrictions", "Lift", "Lifted"),
+        ):
+            region(page, name).get_by_role("button").click()
+            click(page, button)
+            expect(region(page, name)).to_contain_text(f"{state}, but not on every node")
+            expect(region(page, name).get_by_role("button")).to_have_count(0)
         restart(oslo, berlin)
-        assert counts("/api/holds", "holds") == [0, 0, 1]
-        page.reload()
-        click(page, "Release on other nodes: hold 1")
-        click(page, "Release")
-        expect(page.get_by_role("main")).to_contain_text("This also covers lisbon and oslo.")
-        assert faults(page) == []
-        page.get_by_role("row", name="analyst, scout").get_by_role("button").click()
-        click(page, "Lift")
-        expect(page.get_by_role("main")).to_contain_text("can read 4 memories again")
+        expect(page.get_by_role("main")).to_contain_text("No legal holds.")
+        expect(page.get_by_role("main")).to_contain_text("No restrictions.")
         assert counts("/api/holds", "holds") == [0, 0, 0]
-        assert counts("/api/restrictions", "memories") == [0, 0, 2]
+        assert counts("/api/restrictions", "memories") == [0, 0, 0]
+        assert CARA not in page.evaluate(KEPT)
+
+
+@pytest.mark.usefixtures("cara")
+def test_the_card_of_an_erased_user_names_the_node_that_is_awaited(mesh: list[Node]) -> None:
+    berlin, _, oslo = mesh
+    berlin.api.post("/api/erasures/user", {"user_id": CARA, "project": PROJECT})
+    with opened(berlin.api.url, officer_token(berlin), refusals=[503]) as page:
+        page.get_by_role("searchbox").fill(CARA)
+        page.keyboard.press("Enter")
+        card = page.get_by_role("article", name=CARA)
+        expect(card.get_by_role("region", name="Erasures")).to_contain_text("oslo")
+        restart(oslo, berlin)
+        expect(card.get_by_role("region", name="Erasures")).to_have_count(0)
 
 
 def test_a_retired_agent(mesh: list[Node], tmp_path: Path) -> None:

@@ -161,12 +161,14 @@ async def test_a_selection_is_restricted_lifted_held_and_released(served: Edge) 
             assert value(served, VISIBLE) == 0
             if way_back == "list":
                 view(page, "Holds")
-            page.get_by_role("button", name="Lift the restriction").click()
+            page.get_by_role("button", name="Lift").click()
             click(page, "Lift")
             if way_back == "selection":
                 expect(main).to_contain_text("This token has reached its rate limit.")
                 trio.from_thread.run_sync(served.configure)
-            expect(main).to_contain_text("agents can read 2 memories again.")
+                expect(main).to_contain_text("agents can read 2 memories again.")
+            else:
+                expect(main).to_contain_text("No restrictions.")
             assert value(served, VISIBLE) == 2
 
         page.get_by_role("link", name="Find the data").click()
@@ -213,12 +215,14 @@ async def test_a_user_is_restricted_and_after_her_erasure_the_search_is_offered(
         check_identity(page)
         page.get_by_role("link", name="Find a user by ID").click()
         ann = find(page, ANN, ANN)
-        for action, button, visible in (("restrict", "Restrict", 2), ("unrestrict", "Lift", 3)):
-            click(ann, "Restrict or hold …")
-            ann.get_by_label("Action").select_option(action)
-            click(ann, button)
-            expect(region(page, "Restrict or hold this user")).to_have_count(0)
-            assert value(served, VISIBLE) == visible
+        click(ann, "Restrict or hold …")
+        click(ann, "Restrict")
+        expect(ann).to_contain_text("The user is restricted.")
+        assert value(served, VISIBLE) == 2
+        ann.get_by_role("button", name="Lift restriction").click()
+        click(ann, "Lift")
+        expect(ann).to_contain_text("The user is not restricted.")
+        assert value(served, VISIBLE) == 3
         click(ann, "Erase this user …")
         ann.get_by_label("Type the user's ID").fill(ANN)
         click(ann, "Erase")

@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import httpx
 import pytest
+import trio
 from playwright.sync_api import Page, expect
 
+from tests.support.officer_page import click, region
 from tests.support.services import Edge, edge, served
 from tests.support.sessions import append
 from tests.support.web_page import SCRIPT, browse, exported, faults, needs_browser
@@ -119,3 +122,54 @@ async def test_a_user_is_found_read_exported_and_erased(served: Edge, tmp_path: 
     await browse(served, walk)
     left = await served.world.rows("SELECT user_id FROM memories WHERE user_id IS NOT NULL")
     assert [row[0] for row in left] == ["marta"]
+
+
+async def test_a_users_page_shows_and_ends_what_holds_or_restricts_her(served: Edge) -> None:
+    async def store(agent: str, text: str) -> httpx.Response:
+        body = {"agent_id": agent, "user_id": ANN, "content": text}
+        return await served.post("/api/memory/remember", body, headers=served.admitted)
+
+    for agent in ("desk", "shop"):
+        await served.world.agent(agent)
+        stored = await store(agent, f"{ALLERGY} Tell the {agent}.")
+    of_one = {"memories": [stored.json()["id"]], "ground": "law"}
+    assert (await served.post("/api/holds", of_one)).is_success
+
+    def walk(page: Page) -> None:
+        page.get_by_label("User", exact=True).fill(ANN)
+        page.keyboard.press("Enter")
+        page.get_by_role("link", name="Open their page").click()
+        state = page.get_by_role("note", name="Holds and restrictions of this user")
+        expect(state).to_contain_text("A legal hold covers data of this user.")
+        click(page, "Release hold 1")
+        click(page, "Release")
+        expect(state).to_have_text("No legal hold covers this user. The user is not restricted.")
+
+        click(page, "Restrict or hold …")
+        page.get_by_label("Action").select_option("hold")
+        page.get_by_label("Ground").select_option("law")
+        click(page, "Place the hold")
+        expect(region(page, "Legal holds")).to_contain_text(f"{ANN} for all agents")
+        for agent in ("desk", "shop"):  # the form's defaults cover both
+            erasure = {"user_id": ANN, "agent_id": agent}
+            assert trio.from_thread.run(served.post, "/api/erasures/user", erasure).is_client_error
+
+        click(page, "Restrict or hold …")
+        click(page, "Restrict")
+        expect(state).to_have_text("This user is under a legal hold. The user is restricted.")
+        expect(page.get_by_text("restricted data is hidden")).to_be_visible()
+        assert trio.from_thread.run(store, "desk", "Call me").status_code == 409
+        page.get_by_role("link", name="Where the data is").click()
+        expect(region(page, f"Agents with data for {ANN}").locator("td.lead")).to_have_text(
+            ["desk", "shop"]
+        )
+        page.set_viewport_size({"width": 390, "height": 900})
+        assert page.evaluate("document.documentElement.scrollWidth") == 390
+        assert faults(page) == []
+
+        page.get_by_role("button", name="Lift restriction").click()
+        click(page, "Lift")
+        expect(state).to_contain_text("The user is not restricted.")
+        assert trio.from_thread.run(store, "desk", "Call me").is_success
+
+    await browse(served, walk)

@@ -14,8 +14,8 @@ from node.api.inputs import Day, Input, SequenceNumber, UserName, described
 from node.api.operation import Call, operation
 from node.api.results import Omittable, Result
 from node.api.route import Route
-from node.privacy.operations import order_results, reach
-from node.privacy.operations.erasures import READERS
+from node.privacy.operations import order_results, reach, user_cover
+from node.privacy.operations.erasures import READERS, ErasureSummary
 from node.privacy.operations.holds import (
     HoldInfo,
     Label,
@@ -93,6 +93,7 @@ class UserOrders(Result):
 
     holds: list[HoldInfo]
     restrictions: list[PlacedRestriction]
+    erasures: list[ErasureSummary]  # those of the user that not every node has confirmed
 
 
 async def _restrictions_of(call: Call, user_id: str) -> list[Order]:
@@ -190,10 +191,11 @@ async def hold_user(call: Call, given: HoldUserInput) -> HoldInfo:
 
 @operation(READERS, Route("POST", "/api/users/orders"), reads_only=True)
 async def user_orders(call: Call, given: UserOrdersInput) -> UserOrders:
-    """The holds and restrictions that name a user, for any agent or project."""
+    """The holds and restrictions that name a user or cover their data, and unfinished erasures."""
     db = call.services.db
-    result = UserOrders([], [])
+    result = UserOrders([], [], await user_cover.open_erasures(call, given.user_id))
     found = await db.read(orders.select, user=user_digest(given.user_id))
+    found += await db.read(user_cover.orders_of_data, given.user_id)
     for order in (each for each in found if order_results.is_shown(call, each)):
         if order.header.kind == "restriction":
             result.restrictions.append(await restriction_info(call, order))
@@ -201,5 +203,6 @@ async def user_orders(call: Call, given: UserOrdersInput) -> UserOrders:
             rows = await db.read(holds.page, hold_id=order.number)
             result.holds += [await hold_info(call, each) for each in rows]
     for each in (*result.holds, *result.restrictions):
-        each.user_id = given.user_id
+        if each.covers == "user":
+            each.user_id = given.user_id
     return result

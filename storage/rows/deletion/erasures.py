@@ -217,6 +217,11 @@ async def open_ids(tx: Tx) -> list[tuple[str, str, str]]:
     return [(row["erasure_id"], row["role"], row["state"]) for row in rows]
 
 
+async def open_of_scopes(tx: Tx, handles: Sequence[Handle]) -> list[str]:
+    """The ids of these scopes' erasures that still run or wait for receipts, oldest first."""
+    return [row["erasure_id"] for row in await tx.fetch(SQL.open_of_scopes, handles=list(handles))]
+
+
 async def counts(tx: Tx) -> list[tuple[str, int, datetime | None]]:
     """(state, number of erasures, start of the oldest that still runs or waits for receipts)."""
     return [(row["state"], row["n"], row["open_since"]) for row in await tx.fetch(SQL.counts)]

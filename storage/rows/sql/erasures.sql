@@ -44,6 +44,13 @@ SELECT erasure_id, role, state FROM erasures
 WHERE state NOT IN ('certified', 'closed') OR (state = 'certified' AND role = 'origin')
 ORDER BY started_at, erasure_id;
 
+-- name: open_of_scopes
+-- Those of `open_ids` whose scope has one of these handles.
+SELECT e.erasure_id FROM erasures e JOIN scopes s ON s.scope_id = e.scope_id
+WHERE s.handle::bytea = ANY (:handles::bytea[])
+  AND (e.state NOT IN ('certified', 'closed') OR (e.state = 'certified' AND e.role = 'origin'))
+ORDER BY e.started_at, e.erasure_id;
+
 -- name: counts
 -- The number of erasures by state, and the start of the oldest that still runs or waits for
 -- receipts.

@@ -57,7 +57,7 @@ function FoundUser({ user: { user_id: id, agents: holders }, found, me, answerin
     ${opened === "keep" && html`<${KeepUser} user=${id} choices=${owners} answering=${answering} finish=${kept} cancel=${() => open(null)} />`}
     <${WorkState} of=${exporting} />
     <${Outcome} result=${result} />
-    <${UserState} of=${state} changed=${() => show(null)} me=${me} />
+    <${UserState} of=${state} changed=${show} me=${me} />
   </article>`;
 }
 

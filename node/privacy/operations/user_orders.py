@@ -196,7 +196,8 @@ async def user_orders(call: Call, given: UserOrdersInput) -> UserOrders:
     result = UserOrders([], [], await user_cover.open_erasures(call, given.user_id))
     found = await db.read(orders.select, user=user_digest(given.user_id))
     found += await db.read(user_cover.orders_of_data, given.user_id)
-    for order in (each for each in found if order_results.is_shown(call, each)):
+    distinct = {each.id: each for each in found}.values()
+    for order in (each for each in distinct if order_results.is_shown(call, each)):
         if order.header.kind == "restriction":
             result.restrictions.append(await restriction_info(call, order))
         else:

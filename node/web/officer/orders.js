@@ -3,7 +3,6 @@ import { html, useEffect, useState } from "../vendor/preact.js";
 import { remove } from "../api.js";
 import { Table, may } from "../parts.js";
 import { Confirm, withinRateLimit } from "../work.js";
-import { Outcome } from "./outcome.js";
 import { O } from "./texts.js";
 
 const H = O.holds;
@@ -58,24 +57,18 @@ const KINDS = {
   restrictions: { texts: H.ofRestrictions, numberOf: (row) => row.restriction, columns: [] },
 };
 
-/** The `rows` of a `kind`, which is "holds" or "restrictions". `none` is shown without any, and `changed` is called after one has ended. */
+/** The `rows` of a `kind`, which is "holds" or "restrictions". `none` is shown without any, and `changed` gets the result when one has ended. */
 export function Orders({ kind, rows, none, changed, me }) {
   const { texts, numberOf, columns } = KINDS[kind];
   const [chosen, choose] = useState(null);
-  const [result, show] = useState(null);
   const end = async (_, report) => {
     await withinRateLimit(() => remove(`/api/${kind}/${numberOf(chosen)}`), report);
-    await changed();
-    show({ said: texts.done(numberOf(chosen)), sentences: [] }); // the row stays until every node has confirmed
+    await changed({ said: texts.done(numberOf(chosen)), sentences: [] }); // the row stays until every node has confirmed
     choose(null);
   };
   const question = (row) => ({ title: texts.title(numberOf(row)), ask: texts.ask(numberOf(row), H.covered(row)), yes: texts.yes });
-  const button = (row) => !row.released_at && html`<button class="link" aria-label=${question(row).title} onClick=${() => {
-    show(null);
-    choose(row);
-  }}>${texts.open}</button>`;
-  return html`<${Outcome} result=${result} />
-    ${chosen && html`<${Confirm} key=${numberOf(chosen)} texts=${question(chosen)} act=${end} cancel=${() => choose(null)} />`}
+  const button = (row) => !row.released_at && html`<button class="link" aria-label=${question(row).title} onClick=${() => choose(row)}>${texts.open}</button>`;
+  return html`${chosen && html`<${Confirm} key=${numberOf(chosen)} texts=${question(chosen)} act=${end} cancel=${() => choose(null)} />`}
     ${(rows.length > 0 || none) && html`<${Table} name=${texts.name} rows=${rows} none=${none} columns=${[
       [texts.number, numberOf],
       [H.covers, (row) => html`<${Covered} row=${row} />`, "lead"],

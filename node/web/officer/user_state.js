@@ -24,13 +24,16 @@ function summary({ holds, restrictions }) {
   return `${S.held[extent(holds)]} ${S.restricted[extent(restrictions)]}`;
 }
 
-/** `of` is from `useUserState`. `changed` is called after a hold or restriction has ended. */
+/** `of` is from `useUserState`. `changed` gets the result when a hold or restriction has ended. */
 export function UserState({ of, changed, me }) {
   if (!mayReadRegister(me)) return null;
-  const reload = () => Promise.all([of.reload(), changed?.()]);
-  return html`<${Answer} of=${of}>${(state) => html`
+  const reload = async (result) => {
+    await of.reload();
+    await changed(result);
+  };
+  return html`<div class="covering"><${Answer} of=${of}>${(state) => html`
     <p role="note" aria-label=${S.title}>${summary(state)}</p>
     <${Orders} kind="holds" rows=${state.holds} changed=${reload} me=${me} />
     <${Orders} kind="restrictions" rows=${state.restrictions} changed=${reload} me=${me} />
-    ${state.erasures.length > 0 && html`<p>${S.erasing}</p><${ErasureTable} rows=${state.erasures} />`}`}<//>`;
+    ${state.erasures.length > 0 && html`<p>${S.erasing}</p><${ErasureTable} rows=${state.erasures} />`}`}<//></div>`;
 }

@@ -41,7 +41,7 @@ function User({ query, scope, me }) {
   if (erasure) return html`<div><h1>${U.erased}</h1><${Erased} erasure=${erasure} me=${me} /></div>`;
   const { data } = totals;
   const choices = ownerChoices(me, [scope.agent], scope.project ? [scope.project] : []);
-  const changed = (outcome = null) => {
+  const changed = (outcome) => {
     show(outcome);
     count((before) => before + 1);
     return totals.reload();

@@ -149,7 +149,9 @@ async def test_a_users_page_shows_and_ends_what_holds_or_restricts_her(served: E
         page.get_by_label("Action").select_option("hold")
         page.get_by_label("Ground").select_option("law")
         click(page, "Place the hold")
-        expect(region(page, "Legal holds")).to_contain_text(f"{ANN} for all agents")
+        held = region(page, "Legal holds").locator("td.lead")
+        expect(held).to_have_text([f"{ANN} for all agents"])
+        expect(page.get_by_text("Hold 1 is released.")).to_have_count(0)
         for agent in ("desk", "shop"):  # the form's defaults cover both
             erasure = {"user_id": ANN, "agent_id": agent}
             assert trio.from_thread.run(served.post, "/api/erasures/user", erasure).is_client_error

@@ -9,7 +9,7 @@ import { ExportUser } from "./export_user.js";
 import { KeepUser } from "./officer/keep_user.js";
 import { Outcome } from "./officer/outcome.js";
 import { O } from "./officer/texts.js";
-import { UserPlaces } from "./officer/user_places.js";
+import { UserNodes, UserPlaces } from "./officer/user_places.js";
 import { UserState, useUserState } from "./officer/user_state.js";
 import { Answer, isWhole, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
@@ -52,6 +52,7 @@ function FoundUser({ user: { user_id: id, agents: holders }, found, me, answerin
     </div>
     ${UNSEEN.test(id) && html`<p class="quiet">${F.unseen}</p>`}
     <${UserPlaces} user=${id} holders=${holders} />
+    ${(id === found.contains || (found.users.length === 1 && holders.length > 0)) && html`<${UserNodes} user=${id} />`}
     ${asking && !holders.length && html`<p class="quiet">${F.erasedBefore}</p>`}
     ${asking && html`<${EraseUser} user=${id} choices=${choices} me=${me} answering=${answering} erased=${erased} cancel=${() => open(null)} />`}
     ${opened === "keep" && html`<${KeepUser} user=${id} choices=${owners} answering=${answering} finish=${kept} cancel=${() => open(null)} />`}

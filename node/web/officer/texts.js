@@ -353,6 +353,10 @@ export const O = {
       done: (number) => `Restriction ${number} is lifted.`,
     },
   },
+  places: {
+    found: (owners) => `Data for this ID is stored by ${owners.map(({ kind, name, nodes }) => `the ${kind} ${name} on ${listed(nodes)}`).join("; ")}.`,
+    unread: ({ name, why }) => `The node ${name} may have more, but could not be asked, because ${why}.`,
+  },
   preview: {
     title: "What this node would delete",
     count: "Records",

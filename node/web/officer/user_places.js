@@ -1,7 +1,10 @@
 /** Where a user's data is. */
 import { html } from "../vendor/preact.js";
-import { Table, number } from "../parts.js";
+import { locate } from "../owner_choice.js";
+import { Answer, Table, number, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
+import { LeftOut } from "./outcome.js";
+import { O } from "./texts.js";
 
 const F = T.findUser;
 
@@ -13,3 +16,11 @@ export const UserPlaces = ({ user, holders }) => html`<${Table} name=${F.holders
   [T.views.sessions, (row) => number(row.sessions), "number"],
   [F.otherRecords, (row) => number(row.other_records), "number"],
 ]} />`;
+
+/** The nodes that have data for the user. This asks every member. */
+export function UserNodes({ user }) {
+  const located = useAnswer(() => locate(user), [user]);
+  return html`<${Answer} of=${located}>${({ owners, unread }) => html`
+    ${owners.length > 0 && html`<p>${O.places.found(owners)}</p>`}
+    <${LeftOut} sentences=${unread.map(O.places.unread)} />`}<//>`;
+}

@@ -6,7 +6,7 @@ import { ExportUser } from "../export_user.js";
 import { KeepUser } from "../officer/keep_user.js";
 import { Outcome } from "../officer/outcome.js";
 import { O } from "../officer/texts.js";
-import { UserPlaces } from "../officer/user_places.js";
+import { UserNodes, UserPlaces } from "../officer/user_places.js";
 import { UserState, useUserState } from "../officer/user_state.js";
 import { Answer, Fault, When, failed, isWhole, may, useAnswer } from "../parts.js";
 import { Profile } from "../profile.js";
@@ -23,7 +23,8 @@ const U = T.users;
 function Places({ scope }) {
   const found = useAnswer(() => post("/api/users/find", { contains: scope.user, limit: 200 }), []);
   const holders = ({ users }) => users.find((each) => each.user_id === scope.user)?.agents ?? [];
-  return html`<${Answer} of=${found}>${(data) => html`<${UserPlaces} user=${scope.user} holders=${holders(data)} />`}<//>`;
+  return html`<${Answer} of=${found}>${(data) => html`<${UserPlaces} user=${scope.user} holders=${holders(data)} />`}<//>
+    <${UserNodes} user=${scope.user} />`;
 }
 
 const TABS = { profile: Profile, sessions: SessionList, memories: MemoryList, context: TryPrompt, places: Places };

@@ -171,8 +171,8 @@ erasure:                            # An erasure deletes data on every node and 
   content_suppression: 0s           # [hot] The node refuses to store an erased text again for this long (0d to 10y).
   audit_until: 6y                   # [hot] The node keeps the keyed hashes of erased ids, and their key, for this long
                                     # (1y to 100y).
-  officer_nodes: []                 # [hot] Officers on the nodes with these ids may search, export, restrict, hold and
-                                    # erase here.
+  officer_nodes: []                 # [hot] Officers on the nodes with these ids may search, export and erase here, and
+                                    # may hold and restrict without the key of a project.
   two_keys: false                   # [cold] If true, a second credential must approve the erasure of a project.
   mode: clear                       # [cold] Memories are stored unencrypted, so `clear` is the only mode.
 

@@ -407,7 +407,8 @@ class BlockingCalls(ABC):
         `user_id`: a client from `for_user` needs none.
         `basis`, `by`, `request_date`, `request_id`: the legal basis, such as `gdpr-17-1-a`, and the
         request that the erasure answers.
-        `project`, `all_agents`: erase the user for all agents of that project, or of this node.
+        `project`, `all_agents`: erase the user for all agents of that project, or of this node and
+        of the projects whose key it has.
         `dry_run`: only count what would be erased. `wait=False` returns once the erasure has begun.
         `api.erase_user` has further options.
         """

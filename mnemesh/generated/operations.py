@@ -865,8 +865,9 @@ class Operations:
 
         A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
 
-        `subject_request` is the number of a request in the register, which then has the nodes that
-        were not read as `missing_nodes`.
+        If an officer names no scope, it is the `default` of `locate_user`. `subject_request` is the
+        number of a request in the register, which then records the export and the nodes that it
+        missed.
 
         HTTP: `POST /api/users/collect`. Access: erase.
         """
@@ -1058,8 +1059,9 @@ class Operations:
 
         A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
 
-        `subject_request` is the number of a request in the register, which then has the nodes that
-        were not read as `missing_nodes`.
+        If an officer names no scope, it is the `default` of `locate_user`. `subject_request` is the
+        number of a request in the register, which then records the export and the nodes that it
+        missed.
 
         HTTP: `POST /api/users/copy`. Access: erase.
         """
@@ -1570,7 +1572,9 @@ class Operations:
 
         The user to erase, for one agent, for all agents in a `project`, or for `all_agents`.
 
-        `all_agents` begins one erasure for each agent of this node that has data for the user.
+        `all_agents` begins one erasure for each project in which other nodes may have data for the
+        user, if this node has its key, and one for each further agent of this node that has some.
+        If an officer names no scope, it is the `default` of `locate_user`.
 
         Defaults: `basis='other'`, `wait=True`.
         HTTP: `POST /api/erasures/user`. Access: erase or forget.
@@ -1900,6 +1904,34 @@ class Operations:
         )
 
     @api_method
+    def find_speakers(
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        all_users: bool | None = None,
+        who: Sequence[str] | None = None,
+    ) -> types.Speakers:
+        """The stored spellings of speakers' names, for the filter `who`, which compares exactly.
+
+        Defaults: `include_general=True`.
+        HTTP: `GET /api/speakers`. Access: recall.
+        """
+        return self._invoke(
+            "find_speakers",
+            mnemesh.types.Speakers,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "all_users": all_users,
+                "who": who,
+            },
+            is_read=True,
+        )
+
+    @api_method
     def find_users(
         self, *, contains: str | None = None, limit: int | None = None
     ) -> types.FoundUsers:
@@ -1961,7 +1993,7 @@ class Operations:
     @api_method
     def forget_session(
         self, session: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.Count:
+    ) -> types.ForgottenSession:
         """Forget a session with its turns and summary, here and at every peer.
 
         A session by its key, which the caller chooses.
@@ -1970,7 +2002,7 @@ class Operations:
         """
         return self._invoke(
             "forget_session",
-            mnemesh.types.Count,
+            mnemesh.types.ForgottenSession,
             {"session": session, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
@@ -3042,6 +3074,7 @@ class Operations:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
+        all_users: bool | None = None,
         status: Literal["pending", "applied", "rejected", "failed"] | None = None,
         operation: str | None = None,
         limit: int | None = None,
@@ -3058,6 +3091,7 @@ class Operations:
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
+                "all_users": all_users,
                 "status": status,
                 "operation": operation,
                 "limit": limit,
@@ -3187,6 +3221,18 @@ class Operations:
             mnemesh.types.UserPage,
             {"agent_id": agent_id, "contains": contains, "cursor": cursor, "limit": limit},
             is_read=True,
+        )
+
+    @api_method
+    def locate_user(self, user_id: str) -> types.UserLocation:
+        """The projects and agents that have a user's id, on this node and on its members.
+
+        A user, by their exact id.
+
+        HTTP: `POST /api/users/locate`. Access: erase.
+        """
+        return self._invoke(
+            "locate_user", mnemesh.types.UserLocation, {"user_id": user_id}, is_read=False
         )
 
     @api_method
@@ -4137,7 +4183,7 @@ class Operations:
     ) -> types.UserReport:
         """What this node holds for a user, who may read it, and how long it is kept.
 
-        A user of one agent, or of all agents in a `project`.
+        A user of one agent, or of all agents in a `project`; by default, see `locate_user`.
 
         HTTP: `POST /api/users/report`. Access: erase or audit.
         """
@@ -4518,7 +4564,8 @@ class Operations:
 
     @api_method
     def set_address(self, name: str, *, node_id: str, address: str) -> types.AddressSet:
-        """Change where peers connect to a node.
+        """Tell this node where a member has moved; a key holder also tells the members that it
+        reaches.
 
         The `host:port` at which peers reach a member of the project `name`.
 
@@ -4762,7 +4809,7 @@ class Operations:
 
     @api_method
     def user_orders(self, user_id: str) -> types.UserOrders:
-        """The holds and restrictions that name a user, for any agent or project.
+        """The holds and restrictions that name a user or cover their data, and unfinished erasures.
 
         A user of any agent.
 

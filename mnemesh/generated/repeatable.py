@@ -13,6 +13,7 @@ READS: Final = {
     "get_items": "/api/items/get",
     "get_many": "/api/memory/get",
     "list_namespaces": "/api/items/namespaces",
+    "locate_user": "/api/users/locate",
     "recall": "/api/memory/recall",
     "report_user": "/api/users/report",
     "search_items": "/api/items/search",

@@ -33,6 +33,7 @@ class AddressSet(Record, frozen=True, kw_only=True):
     """The new address of a node."""
 
     address: str
+    signed: bool
 
 
 class Admitted(Record, frozen=True, kw_only=True):
@@ -906,10 +907,10 @@ class ErasureInfo(Record, frozen=True, kw_only=True):
     data under that id now, and each revoked node is declared wiped. Otherwise `leftovers` says why.
     It is null where `confirmed` is; the `leftovers` of a dry run are what the erasure would leave.
 
-    A request for a user also gets `related`, the further erasures that it began, and
-    `other_agents`, whose data for the same user on this node it leaves. It also leaves the data of
-    `other_spellings`, the ids on this node that differ only in letter case, Unicode form or unseen
-    characters. Only a caller who may list those users gets them.
+    A request for a user also gets the agents and projects that it `covers`, `related`, the further
+    erasures that it began, and `other_agents`, whose data for the same user on this node it leaves.
+    It also leaves the data of `other_spellings`, the ids on this node that differ only in letter
+    case, Unicode form or unseen characters. Only a caller who may list those users gets them.
 
     A request for a list of memories gets `current_again`: the memories on this node that only
     erased ones have replaced. They have no user, and stay because they were not listed.
@@ -938,6 +939,7 @@ class ErasureInfo(Record, frozen=True, kw_only=True):
     complete: bool | None = None
     leftovers: list[LeftoverInfo] | None = None
     current_again: list[str] | None = None
+    covers: list[str] | None = None
 
 
 class ErasurePage(Record, frozen=True, kw_only=True):
@@ -954,6 +956,8 @@ class ErasurePlan(Record, frozen=True, kw_only=True):
     For an agent or project, `recipients` names the other nodes that would erase their part, and
     `refusal` says which node can erase it if this one cannot. `approvals` is present only if
     `erasure.two_keys` applies. One that is erased already has `earlier_erasure` instead.
+
+    For a user, `refusal` says why the erasure would be refused, such as a legal hold.
     """
 
     tiers: dict[str, int]
@@ -1007,6 +1011,7 @@ class ErrorBody(Record, frozen=True, kw_only=True):
     version: str | None = None
     id: str | None = None
     request_id: str | None = field(default=None, name="requestId")
+    choices: list[UserOwner] | None = None
 
 
 class EvidencePage(Record, frozen=True, kw_only=True):
@@ -1203,6 +1208,7 @@ class FailedChange(Record, frozen=True, kw_only=True):
     version: str | None = None
     id: str | None = None
     request_id: str | None = field(default=None, name="requestId")
+    choices: list[UserOwner] | None = None
     index: int
     line: int
     operation: str
@@ -1227,6 +1233,7 @@ class FailedLine(Record, frozen=True, kw_only=True):
     version: str | None = None
     id: str | None = None
     request_id: str | None = field(default=None, name="requestId")
+    choices: list[UserOwner] | None = None
     line: int
 
 
@@ -1251,6 +1258,13 @@ class ForgottenIds(Record, frozen=True, kw_only=True):
     already: list[str]
     held: list[str] | None = None
     current_again: list[str] | None = None
+
+
+class ForgottenSession(Record, frozen=True, kw_only=True):
+    """The number of deleted memories. If the session is `held`, a legal hold keeps others."""
+
+    count: int
+    held: bool | None = None
 
 
 class Fork(Record, frozen=True, kw_only=True):
@@ -1990,6 +2004,7 @@ class Member(Record, frozen=True, kw_only=True):
     version: str | None
     outdated: bool
     in_step: bool | None
+    deletions: WaitingDeletions | None
 
 
 class MemberDelivery(Record, frozen=True, kw_only=True):
@@ -2009,6 +2024,7 @@ class MemberList(Record, frozen=True, kw_only=True):
 
     members: list[Member]
     quarantines: list[Quarantine]
+    only_here: int | None
 
 
 class MemoriesById(Record, frozen=True, kw_only=True):
@@ -2444,6 +2460,13 @@ class NodeWiped(Record, frozen=True, kw_only=True):
     wiped: bool
 
 
+class OpenStepInfo(Record, frozen=True, kw_only=True):
+    """What is missing from a step that was taken, and the names of the nodes concerned."""
+
+    step: str
+    nodes: list[str]
+
+
 class OutdatedFact(Record, frozen=True, kw_only=True):
     """A fact that has ended: the key or the text of its claim, or empty for the whole memory."""
 
@@ -2621,7 +2644,12 @@ class ProposalEvidence(Record, frozen=True, kw_only=True):
 
 
 class ProposalInfo(Record, frozen=True, kw_only=True):
-    """An operation on the graph, pending or decided. `result` depends on the operation."""
+    """An operation on the graph, pending or decided. `result` depends on the operation.
+
+    When it is read or listed, it names the `userId` of its graph and its `source`, if it has them.
+    A pending one also has the `current` values of what it changes, and the `names` for the ids in
+    its payload.
+    """
 
     id: str
     operation: str
@@ -2643,6 +2671,10 @@ class ProposalInfo(Record, frozen=True, kw_only=True):
     applied_at: datetime | None = field(name="appliedAt")
     rejected_by: str | None = field(name="rejectedBy")
     rejected_at: datetime | None = field(name="rejectedAt")
+    user_id: str | None = field(default=None, name="userId")
+    source: ProposalSource | None = None
+    current: list[str] | None = None
+    names: dict[str, str] | None = None
 
 
 class ProposalList(Record, frozen=True, kw_only=True):
@@ -2653,11 +2685,26 @@ class ProposalList(Record, frozen=True, kw_only=True):
 
 
 class ProposalPage(Record, frozen=True, kw_only=True):
-    """A page of proposals."""
+    """A page of proposals; `total` counts those of all pages.
+
+    A list without a user leaves out `ofUsers` further ones, which are in users' graphs. Only a
+    credential with the permission `all_users` gets that number.
+    """
 
     limit: int
     offset: int
     items: list[ProposalInfo]
+    total: int
+    of_users: int | None = field(default=None, name="ofUsers")
+
+
+class ProposalSource(Record, frozen=True, kw_only=True):
+    """The memory that an operation comes from, with the part of its text around the evidence."""
+
+    memory_id: str = field(name="memoryId")
+    who: str | None
+    excerpt: str
+    created_at: datetime = field(name="createdAt")
 
 
 class ProposalTotals(Record, frozen=True, kw_only=True):
@@ -2773,9 +2820,10 @@ class Receipts(Record, frozen=True, kw_only=True):
 
 
 class ReceivedContext(Record, frozen=True, kw_only=True):
-    """A context that was built when the session had `position` turns.
+    """A context that the agent received before its turn at `position`.
 
-    `missing` of its memories were deleted since, or are stored on other nodes.
+    Its `memories` are in the order of its text. `missing` further ones were deleted since, or are
+    stored on other nodes.
     """
 
     position: int
@@ -2787,13 +2835,18 @@ class ReceivedContext(Record, frozen=True, kw_only=True):
 
 
 class ReceivedMemory(Record, frozen=True, kw_only=True):
-    """A memory that was in a section of a context, as it reads now."""
+    """A memory that was in a section of a context, as it reads now.
+
+    `agent` and `node` name the author of another agent's memory.
+    """
 
     section: str
     id: str
     content: str
     who: str | None
     created_at: datetime
+    agent: str | None = None
+    node: str | None = None
 
 
 class RecentErrors(Record, frozen=True, kw_only=True):
@@ -2891,6 +2944,10 @@ class RequestDetails(Record, frozen=True, kw_only=True):
     refusal_ground: str | None
     decided_at: datetime | None
     missing_nodes: list[str] | None = None
+    next_step: str
+    open_steps: list[OpenStepInfo]
+    not_searched: list[str] | None = None
+    same_reference: list[int] | None = None
 
 
 class RequestInfo(Record, frozen=True, kw_only=True):
@@ -2908,6 +2965,10 @@ class RequestInfo(Record, frozen=True, kw_only=True):
     refusal_ground: str | None
     decided_at: datetime | None
     missing_nodes: list[str] | None = None
+    next_step: str
+    open_steps: list[OpenStepInfo]
+    not_searched: list[str] | None = None
+    same_reference: list[int] | None = None
 
 
 class RequestPage(Record, frozen=True, kw_only=True):
@@ -3053,6 +3114,13 @@ class SessionDigest(Record, frozen=True, kw_only=True):
     latest_at: datetime = field(name="latestAt")
     kind: str
     content: str
+
+
+class SessionEdit(Record, frozen=True, kw_only=True):
+    """The turn at `position` was edited or generated again, and has `replaced` this many turns."""
+
+    position: int
+    replaced: int
 
 
 class SessionInfo(Record, frozen=True, kw_only=True):
@@ -3219,6 +3287,12 @@ class SketchedSummary(Record, frozen=True, kw_only=True):
     created_at: datetime = field(name="createdAt")
 
 
+class Speakers(Record, frozen=True, kw_only=True):
+    """Speakers as they are stored."""
+
+    speakers: list[str]
+
+
 class StageInfo(Record, frozen=True, kw_only=True):
     """A stage of a recall, and how many memories it found."""
 
@@ -3282,7 +3356,10 @@ class StoredMessages(Record, frozen=True, kw_only=True):
 
 
 class SubjectMatchInfo(Record, frozen=True, kw_only=True):
-    """A memory or a logged question, and the conditions that it `matched`."""
+    """A memory or a logged question, and the conditions that it `matched`.
+
+    An erasure of any memory in `goes_with` deletes this one too, whether it is listed or not.
+    """
 
     id: str
     kind: str
@@ -3294,6 +3371,7 @@ class SubjectMatchInfo(Record, frozen=True, kw_only=True):
     created_at: datetime
     matched: list[str]
     text: str
+    goes_with: list[str] | None = None
 
 
 class SubjectMatches(Record, frozen=True, kw_only=True):
@@ -3490,6 +3568,7 @@ class Transcript(Record, frozen=True, kw_only=True):
     scrubbed: bool | None = None
     turns: list[MemoryInfo]
     contexts: list[ReceivedContext]
+    edits: list[SessionEdit]
     has_more: bool
     limit: int | None = None
 
@@ -3569,11 +3648,37 @@ class UserInfo(Record, frozen=True, kw_only=True):
     active_at: datetime
 
 
+class UserLocation(Record, frozen=True, kw_only=True):
+    """The `owners` that have a user's id, and the members that could not be asked (`unread`).
+
+    `default` is what a call covers that names no scope. If it is null, such a call is refused when
+    there are several owners, and covers all agents when there is none.
+    """
+
+    owners: list[UserOwner]
+    default: UserOwner | None
+    unread: list[NodeReached]
+
+
 class UserOrders(Record, frozen=True, kw_only=True):
     """The holds and restrictions of a user, with the ends of those that are still on their way."""
 
     holds: list[HoldInfo]
     restrictions: list[PlacedRestriction]
+    erasures: list[ErasureSummary]
+
+
+class UserOwner(Record, frozen=True, kw_only=True):
+    """A project, or an agent outside of one, with the names of the nodes that have its data.
+
+    A call chooses it by giving its `key` as `project` or `agent_id`.
+    """
+
+    kind: str
+    id: str
+    name: str
+    key: str
+    nodes: list[str]
 
 
 class UserPage(Record, frozen=True, kw_only=True):
@@ -3629,6 +3734,8 @@ class UserReport(Record, frozen=True, kw_only=True):
     erasures: list[PastErasure]
     proof: str
     other_agents: list[str]
+    other_nodes: list[str]
+    unread: list[str]
 
 
 class UserRestriction(Record, frozen=True, kw_only=True):
@@ -3658,6 +3765,15 @@ class ValuePage(Record, frozen=True, kw_only=True):
     entity: EntityInfo
     aspect: AspectInfo
     items: list[ClaimInfo]
+
+
+class WaitingDeletions(Record, frozen=True, kw_only=True):
+    """The deletions that a member has not confirmed; its copies remain until it does."""
+
+    forgotten: int
+    unshared: int
+    erasures: int
+    since: datetime
 
 
 class WaitingProposals(Record, frozen=True, kw_only=True):

@@ -2353,6 +2353,7 @@ CREATE TABLE public.subject_requests (
     decided_at timestamp with time zone,
     erasures text[] DEFAULT '{}'::text[] NOT NULL,
     unreached text[] DEFAULT '{}'::text[] NOT NULL,
+    steps text[] DEFAULT '{}'::text[] NOT NULL,
     CONSTRAINT subject_requests_check CHECK (((decision IS NULL) = (decided_at IS NULL))),
     CONSTRAINT subject_requests_check1 CHECK (((refusal_ground IS NULL) = ((decision IS NULL) OR (decision = 'granted'::text)))),
     CONSTRAINT subject_requests_decision_check CHECK ((decision = ANY (ARRAY['granted'::text, 'partly'::text, 'refused'::text])))

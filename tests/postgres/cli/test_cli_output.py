@@ -163,8 +163,10 @@ ELSEWHERE = {
         "prints what `hold agent` does",
     ),
     **dict.fromkeys(
-        ("restriction place", "restriction lift"), "print a number: test_restriction.py"
+        ("restriction place", "restriction lift", "restriction end"),
+        "print a number: test_restriction.py",
     ),
+    "restriction placed": "needs a restriction: test_restriction.py",
     "request extend": "prints what `request show` does: test_subject_requests.py",
     "backup": "needs a server of its own, prints facts: test_backup.py",
     "restore": "needs a stopped node, prints facts: test_backup.py",

@@ -81,6 +81,20 @@ async def test_a_restricted_memory_outlasts_its_agent_and_retention_and_comes_ba
     assert "expired" in again.json()["error"], "it was deleted before, and its time goes on"
 
 
+async def test_a_restriction_is_listed_and_ended_by_its_number(served: Edge) -> None:
+    bob = await served.world.agent("bob")
+    memory = id_text((await served.world.store(bob, ANN)).id)
+    await served.post("/api/restrictions", {"memories": [memory]})
+    (placed,) = (await done(served, "restriction", "placed"))["restrictions"]
+    assert placed["restriction"] == 1
+    assert placed["placed_at"][:10] in (await run(served, "restriction", "placed")).stdout
+    assert await recalled(served) == []
+
+    assert (await run(served, "restriction", "end", "1")).returncode == 0
+    assert await recalled(served) == [ANN]
+    assert (await done(served, "restriction", "placed"))["restrictions"] == []
+
+
 async def test_an_erasure_removes_restricted_memories(edge: Edge) -> None:
     bob = await edge.world.agent("bob")
     memory = id_text((await edge.world.store(bob, ANN)).id)

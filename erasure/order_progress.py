@@ -94,7 +94,7 @@ async def note_answer(tx: Tx, rights: Rights, peer: NodeId, known: Known) -> Non
 async def _store_answer(tx: Tx, order: Order, peer: NodeId, answer: Answer) -> None:
     await orders.put_answer(tx, order.id, peer, answer)
     made = await orders.lock_step(tx, order.id)
-    if made is not None and answer.verdict is Verdict.CONFIRMED and not order.is_ended:
+    if made is not None and answer.verdict is Verdict.CONFIRMED:  # also of the order's end
         number, step, not_searched = msgspec.msgpack.decode(made, type=RequestStep)
         reached = {peer}.difference(not_searched)
         await subject_requests.note_step(tx, number, step, reached=reached, missed=())
@@ -110,16 +110,17 @@ async def answers_to(tx: Tx, rights: Rights, order: Order) -> dict[NodeId, Answe
     return {node: given.get(node) for node in shown}
 
 
-async def unconfirmed(tx: Tx, rights: Rights) -> dict[NodeId, list[Order]]:
-    """By node, this node's live orders that it has not answered or does not allow."""
+async def unconfirmed(tx: Tx, rights: Rights) -> dict[tuple[NodeId, Verdict | None], list[Order]]:
+    """This node's live orders that another has not confirmed, by that node and its verdict."""
     own = [each for each in await orders.select(tx, only_live=True) if rights.is_own(each.mandate)]
     answers = await orders.answers(tx, [each.id for each in own]) if own else {}
-    found: dict[NodeId, list[Order]] = {}
+    found: dict[tuple[NodeId, Verdict | None], list[Order]] = {}
     for order in own:
         for node_id in rights.needed(order):
             answer = answers[order.id].get(node_id)
-            if answer is None or answer.verdict is Verdict.NOT_ALLOWED:
-                found.setdefault(node_id, []).append(order)
+            verdict = None if answer is None else answer.verdict
+            if verdict is not Verdict.CONFIRMED:
+                found.setdefault((node_id, verdict), []).append(order)
     return found
 
 

@@ -1,6 +1,7 @@
 """Where an order applies, who hears of it, and who may end it. No IO.
 
 A node that holds a project's key may erase in that project, so it may also hold and restrict there.
+An agent's home may do so for that agent.
 A node in `erasure.officer_nodes` may do so in all shared projects, and outside of any project.
 """
 
@@ -38,7 +39,7 @@ class Rights(NamedTuple):
     def covers(self, mandate: Mandate, owner: Scope) -> bool:
         """Whether a record counts for all that an agent or project has."""
         within = self.within(mandate)
-        if within is None:
+        if within is None or (mandate.is_authentic and mandate.signer in self._homes(owner)):
             return True
         if projects := self.projects_of(owner):
             return projects <= within
@@ -59,10 +60,7 @@ class Rights(NamedTuple):
         return {card.project_id for card in self.access.cards_of(owner.id)}
 
     def audience(self, order: Order) -> set[NodeId]:
-        """The other nodes that get an order.
-
-        An agent's memories are restricted only at its home, which withdraws their copies.
-        """
+        """The other nodes that get an order."""
         header = order.header
         owner = header.owner
         projects = self.projects_of(owner)
@@ -73,8 +71,6 @@ class Rights(NamedTuple):
         members = {one for each in projects for one in self.access.projects[each].nodes}
         if not projects:
             members = {header.origin} & self.access.nodes().keys()
-        if header.kind == "restriction" and owner is not None and owner.agent_id is not None:
-            members &= {header.origin, order.mandate.signer, *self._homes(owner)}
         return members - {self.own}
 
     def needed(self, order: Order) -> set[NodeId]:

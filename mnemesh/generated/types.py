@@ -1511,6 +1511,7 @@ class HoldInfo(Record, frozen=True, kw_only=True):
     hold: int
     ground: str
     review_at: datetime | None
+    found_nothing: bool | None = None
     covers: str
     name: str | None
     memories: int | None
@@ -1519,6 +1520,7 @@ class HoldInfo(Record, frozen=True, kw_only=True):
     released_at: datetime | None
     user_id: str | None
     placed_on: str | None
+    ends_here: bool
     complete: bool
     nodes: list[NodeReached]
 
@@ -2550,6 +2552,7 @@ class PlacedRestriction(Record, frozen=True, kw_only=True):
     released_at: datetime | None
     user_id: str | None
     placed_on: str | None
+    ends_here: bool
     complete: bool
     nodes: list[NodeReached]
 
@@ -3649,7 +3652,7 @@ class UserInfo(Record, frozen=True, kw_only=True):
 
 
 class UserLocation(Record, frozen=True, kw_only=True):
-    """The `owners` that have a user's id, and the members that could not be asked (`unread`).
+    """The `owners` that have a user's id, and the members that may have more (`unread`).
 
     `default` is what a call covers that names no scope. If it is null, such a call is refused when
     there are several owners, and covers all agents when there is none.
@@ -3747,6 +3750,7 @@ class UserRestriction(Record, frozen=True, kw_only=True):
     complete: bool
     restriction: int | None = None
     nodes: list[NodeReached] | None = None
+    found_nothing: bool | None = None
 
 
 class ValueEvidence(Record, frozen=True, kw_only=True):

@@ -67,7 +67,10 @@ NAME_DATABASE: Final = (
 )
 MOST_LISTED: Final = 20
 UNKNOWN_TEXTS: Final = {
-    "private": "those of private data, and restrictions and holds; repeat them, then pass --accept",
+    "private": (
+        "those of private data, and restrictions and holds that no member has returned; repeat "
+        "them, then pass --accept"
+    ),
     "all": "ALL SINCE THE BACKUP: erased data may be served; repeat them, then pass --accept",
 }
 

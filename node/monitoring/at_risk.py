@@ -1,4 +1,4 @@
-"""What has not reached other nodes yet: memories on this disk only, and waiting deletions.
+"""What has not reached other nodes yet: copies of memories, deletions, holds and restrictions.
 
 These are reported for every absent member, also for one whose absence is normal, such as a laptop.
 The text of a problem with a `peer` is a sentence without its subject, which is that peer.
@@ -6,12 +6,13 @@ The text of a problem with a `peer` is a sentence without its subject, which is 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping, Sequence
 from datetime import timedelta
 from typing import Final
 
 import trio
 
+from erasure import order_progress
 from gossip.cores.liveness import PeerState
 from gossip.gossip_context import GossipContext
 from gossip.views import members
@@ -21,11 +22,13 @@ from node.monitoring.only_copies import OnlyHere
 from node.services import Services
 from node.telemetry.problem_list import NodeProblem
 from storage.errors import MnemeshError, Unavailable
+from storage.identity.order_records import Verdict
 from storage.model import NodeId, ProjectId
 from storage.rows.deletion import erasures
 from storage.rows.mesh import outbox
 from storage.rows.mesh.outbox import WaitingDeletions
 from storage.rows.mesh.scarce_memories import MAX_COUNTED
+from storage.rows.privacy.orders import Order
 
 COUNT_S: Final = 2.0
 """Seconds for which a request waits for the count of memories."""
@@ -149,6 +152,52 @@ async def _erasure_warnings(services: Services) -> list[NodeProblem]:
             erasures.awaiting_nodes, absent, MAX_LISTED
         )
     ]
+
+
+async def order_problems(services: Services) -> list[NodeProblem]:
+    """Members that have not confirmed holds or restrictions, or their ends."""
+    return await _orders_with(services, (None, Verdict.NOT_ALLOWED))
+
+
+async def order_warnings(services: Services) -> list[NodeProblem]:
+    """Members that have confirmed some for only a part of their agents, which can last."""
+    try:
+        return await _orders_with(services, (Verdict.PARTIAL,))
+    except MnemeshError:  # the database is among the problems
+        return []
+
+
+async def _orders_with(
+    services: Services, verdicts: Container[Verdict | None]
+) -> list[NodeProblem]:
+    rights = services.orders.rights
+    if not rights.access.nodes().keys() - {rights.own}:
+        return []
+    late = await services.db.read(order_progress.unconfirmed, rights)
+    found = [
+        _order_unconfirmed(services.mesh, peer, verdict, orders)
+        for (peer, verdict), orders in late.items()
+        if verdict in verdicts
+    ]
+    return found[:MAX_LISTED]
+
+
+def _order_unconfirmed(
+    mesh: GossipContext, peer: NodeId, verdict: Verdict | None, orders: Sequence[Order]
+) -> NodeProblem:
+    amount = _counted(len(orders), "step", "steps")
+    text = f"has not confirmed {amount} of `mnemesh hold list` or `mnemesh restriction placed`"
+    if verdict is Verdict.PARTIAL:
+        text += " for its agents outside the projects whose key this node has"
+    if verdict is None:
+        todo = way_back(mesh, peer)
+    else:
+        todo = (
+            f"add {mesh.replica.node.node_id.hex()} to erasure.officer_nodes on that node, and run "
+            "`mnemesh reload` there"
+        )
+    since = min(each.ended_at or each.header.placed_at for each in orders)
+    return NodeProblem("order_unconfirmed", text, todo, since, peer=peer.hex())
 
 
 def way_back(mesh: GossipContext, peer: NodeId) -> str:

@@ -16,7 +16,6 @@ from typing import Final
 import trio
 from cryptography import x509
 
-from erasure import order_progress
 from erasure.offline.signed_json import keyid
 from node.services import Services
 from node.telemetry.log_lines import reason
@@ -134,20 +133,6 @@ async def register_problems(services: Services) -> AsyncIterator[NodeProblem]:
             f"legal holds due for review: {held}",
             "see `mnemesh hold list`; release those that are no longer justified",
             since,
-        )
-
-
-async def order_problems(services: Services) -> AsyncIterator[NodeProblem]:
-    """Holds and restrictions, or their ends, that another node has not confirmed."""
-    rights = services.orders.rights
-    for node_id, late in (await services.db.read(order_progress.unconfirmed, rights)).items():
-        name = services.orders.name_of(node_id)
-        yield NodeProblem(
-            "order_unconfirmed",
-            f"holds, restrictions or releases that the node {name} has not confirmed: {len(late)}",
-            "see `mnemesh hold list` and `mnemesh restriction placed`; a node that is waiting "
-            "gets them as soon as it is reached",
-            min(each.ended_at or each.header.placed_at for each in late),
         )
 
 

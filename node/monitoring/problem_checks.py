@@ -65,7 +65,7 @@ async def _find(services: Services) -> list[NodeProblem]:
         # the register of data subject requests and legal holds
         found += [each async for each in node_problems.register_problems(services)]
         found += await at_risk.deletion_problems(services)
-        found += [each async for each in node_problems.order_problems(services)]
+        found += await at_risk.order_problems(services)
         found += [each async for each in node_problems.profile_problems(services)]
         found += await _setup_problems(services)
     except MnemeshError as error:

@@ -50,6 +50,10 @@ FOUND_DELETED: Final = (
     "We have deleted all data that we found. The enclosed certificate states what the search "
     "covered."
 )
+REST_DELETED: Final = (
+    "We have deleted all data that we need not retain. The enclosed certificate states what was "
+    "removed and from where, and what is retained."
+)
 UNPROVEN: Final = (
     "[This letter cannot say that we hold no data about the person, because not every node was "
     "read. Register the request again, and answer that once every node was read.]"
@@ -60,11 +64,15 @@ OPEN_STEPS: Final[Mapping[OpenStep, str]] = {
         "draft this letter again, or explain here what is missing.]"
     ),
     "await_restriction": (
-        "[Not every node has confirmed the restriction. Draft this letter again once `mnemesh "
-        "request show` names none, or explain here what is missing.]"
+        "[Not every node has confirmed the restriction. Draft this letter again once all have, "
+        "or explain here what is missing.]"
+    ),
+    "allow_restriction": (
+        "[A node has not restricted the data at all of its agents. Draft this letter again once "
+        "its operator has allowed that, or explain here what is missing.]"
     ),
     "erase_rest": (
-        "[Data is still stored under the person's id. Erase what `mnemesh erasure status` names, "
+        "[Data is still stored under the person's id. Erase what the erasure's details name, "
         "and draft this letter again, or explain here why the data stays.]"
     ),
     "await_erasure": (
@@ -72,8 +80,8 @@ OPEN_STEPS: Final[Mapping[OpenStep, str]] = {
         "them cannot complete it."
     ),
     "ask_operator": (
-        "[A node could not be searched, and may still have data. Do what `mnemesh erasure status` "
-        "says and draft this letter again, or explain here what became of that node.]"
+        "[A node could not be searched, and may still have data. Do what the erasure's details "
+        "say and draft this letter again, or explain here what became of that node.]"
     ),
 }
 GROUNDS: Final[Mapping[str, str]] = {
@@ -152,7 +160,7 @@ def _unfinished(found: RequestFile) -> list[OpenStep]:
 
 def _done(found: RequestFile, article: str, open_steps: Collection[OpenStep]) -> Iterator[str]:
     """What was done, without a claim that an open step would make untrue."""
-    if "erase_rest" in open_steps or "await_restriction" in open_steps:
+    if not {"erase_rest", "await_restriction", "allow_restriction"}.isdisjoint(open_steps):
         return
     if article == ERASURE and (
         "ask_operator" in open_steps or (open_steps and found.found_nothing)
@@ -160,6 +168,8 @@ def _done(found: RequestFile, article: str, open_steps: Collection[OpenStep]) ->
         yield FOUND_DELETED
     elif article == ERASURE and found.found_nothing:
         yield NOTHING_FOUND
+    elif article == ERASURE and any(_retained(found)):
+        yield REST_DELETED
     else:
         yield DONE[article]
 

@@ -109,6 +109,13 @@ class Orders:
             order = await self._get(order_id)
             return Done(order) if order.is_ended else await self._end(order, actor)
 
+    def may_end(self, order: Order) -> bool:
+        """What `check_may_end` will find, without reading the keys."""
+        rights = self.rights
+        holders = self._mesh.links.roster.key_holders
+        held = (key for key, each in rights.access.projects.items() if rights.own in holders(each))
+        return rights.may_end(order.header, Mandate(rights.own, True, frozenset(held)))
+
     async def check_may_end(self, order: Order) -> None:
         """Raises Conflict unless this node may end an order."""
         await self._signed_end(order.header)

@@ -13,12 +13,17 @@ import msgspec
 from erasure.erasure_context import State, reached
 from erasure.issue import FINAL
 from erasure.offline.schema import BASES
-from erasure.requests import ErasureStatus, Leftover, LeftoverCause
+from erasure.requests import ErasureStatus
 from storage.model import NodeId, ScopeKind
-from storage.rows.privacy.subject_requests import EXPORT, RESTRICTION, SubjectRequest
+from storage.rows.privacy.subject_requests import CHECK, EXPORT, RESTRICTION, Step, SubjectRequest
 
 OpenStep = Literal[
-    "export_again", "await_restriction", "erase_rest", "await_erasure", "ask_operator"
+    "export_again",
+    "allow_restriction",
+    "await_restriction",
+    "erase_rest",
+    "await_erasure",
+    "ask_operator",
 ]
 """What makes up for a step that has not covered every node."""
 NextStep = Literal[
@@ -37,16 +42,16 @@ _AFTER_GAP: Final[Mapping[str, OpenStep]] = {
     EXPORT: "export_again",
     RESTRICTION: "await_restriction",
 }
-_AFTER_LEFTOVER: Final[Mapping[LeftoverCause, OpenStep]] = {
+_AFTER_LEFTOVER: Final[Mapping[str, OpenStep]] = {
     "stored": "erase_rest",
-    "running": "await_erasure",
-    "unconfirmed": "await_erasure",
     "unanswered": "await_erasure",
     "revoked": "ask_operator",
     "outdated": "ask_operator",
     "unseen": "ask_operator",
 }
 """What a legal hold keeps leaves no step open: the letter gives the ground for it."""
+_UNDER_WAY: Final = ("running", "unconfirmed")
+"""A check that has found one of these is out of date once the erasure is confirmed."""
 _ASKED_FOR: Final[Mapping[str, tuple[str, NextStep]]] = {
     "gdpr-15": (EXPORT, "export"),
     "gdpr-20": (EXPORT, "export"),
@@ -63,7 +68,7 @@ class RequestFile(msgspec.Struct, frozen=True):
     erasures: Sequence[ErasureStatus]
     is_held_by_peers: bool  # a legal hold keeps records at another node
     own_node: NodeId = b""
-    leftovers: Sequence[Leftover] | None = None  # of an erased user; None if nobody was asked
+    refusing: Collection[NodeId] = ()  # the nodes that allow only a part of a restriction, or none
     unsearched: Collection[NodeId] = ()  # the nodes that each erased list of matches has missed
     gone: Collection[NodeId] = ()  # the nodes that a step has missed, and that were wiped since
 
@@ -76,17 +81,16 @@ class RequestFile(msgspec.Struct, frozen=True):
         """What is missing from the steps that were taken, the most urgent first, with its nodes."""
         found: dict[OpenStep, set[NodeId]] = {step: set() for step in get_args(OpenStep)}
         for gap in self.request.gaps:
-            if gap.node_id not in self.gone:
-                found[_AFTER_GAP[gap.step.kind]].add(gap.node_id)
+            if gap.step.kind == RESTRICTION and gap.node_id in self.refusing:
+                found["allow_restriction"].add(gap.node_id)
+            elif gap.node_id not in self.gone and (step := _step_after(gap.step)):
+                found[step].add(gap.node_id)
         for erasure in self.erasures:
             if not reached(erasure.state, State.CERTIFIED):
                 found["await_erasure"].add(self.own_node)
             found["await_erasure"].update(
                 x for x, status in erasure.recipients if status not in FINAL
             )
-        for each in self.leftovers or ():
-            if step := _AFTER_LEFTOVER.get(each.cause):
-                found[step].add(each.node_id or self.own_node)
         return {step: nodes for step, nodes in found.items() if nodes}
 
     def next_step(self) -> NextStep:
@@ -97,6 +101,8 @@ class RequestFile(msgspec.Struct, frozen=True):
             step = next(iter(open_steps))
             can_search = request.decision is None and self.unsearched
             return "search_again" if step == "await_erasure" and can_search else step
+        if request.decision != "refused" and self._needs_check():
+            return "check"
         if request.decision is not None:
             return "send"
         if request.basis in _ASKED_FOR:
@@ -105,7 +111,17 @@ class RequestFile(msgspec.Struct, frozen=True):
                 return first_step
         elif not self.erasures:
             return "erase" if request.basis in BASES else "correct"
-        if self.unsearched:
-            return "search_again"
-        erases_user = any(each.kind == ScopeKind.USER for each in self.erasures)
-        return "check" if erases_user and self.leftovers is None else "answer"
+        return "search_again" if self.unsearched else "answer"
+
+    def _needs_check(self) -> bool:
+        """Whether a user was erased, and nobody has looked for leftovers since that has ended."""
+        if all(each.kind != ScopeKind.USER for each in self.erasures):
+            return False
+        causes = {gap.step.person for gap in self.request.gaps if gap.step.kind == CHECK}
+        return CHECK not in self.request.steps or not causes.isdisjoint(_UNDER_WAY)
+
+
+def _step_after(missed: Step) -> OpenStep | None:
+    if missed.kind == CHECK:
+        return _AFTER_LEFTOVER.get(missed.person)
+    return _AFTER_GAP[missed.kind]

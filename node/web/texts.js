@@ -489,6 +489,7 @@ export const T = {
     near: "Similarity is the highest cosine similarity between the two nodes' interests; 1 means identical.",
     quarantines: "Quarantines",
     walk: "Trace a memory",
+    wholeId: "Enter the whole ID of a memory, as its details show it.",
     hops: "Each node records only the hops it sends. Later hops are recorded on the nodes that sent them.",
     memory: "Memory ID",
     show: "Show",

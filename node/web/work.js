@@ -27,7 +27,7 @@ function noteClick(event) {
   const click = { ...spotOf(event), at: performance.now() };
   const isNear = lastClick && Math.hypot(click.x - lastClick.x, click.y - lastClick.y) < REPEAT_PIXELS;
   isRepetition = isNear && click.at - lastClick.at < REPEAT_MS;
-  lastClick = click;
+  if (!isRepetition) lastClick = click;
 }
 
 addEventListener("click", noteClick, { capture: true });

@@ -87,6 +87,9 @@ async def _agents(ask: Tour, folder: Path) -> str:
     admitted = await ask("POST /api/projects/{name}/admit", name="red", certificate_pem=pem)
     await ask("POST /api/projects/join", invitation=admitted["invitation"])
     await ask("POST /api/projects/{name}/address", name="red", node_id=peer, address=ADDRESS)
+    members = ask.edge.services.mesh.members  # nothing dials here, and no step should wait for that
+    members.dial_faults[ADDRESS] = "refused"
+    members.peers[bytes.fromhex(peer)].is_unreachable = True
     for route in ("GET /api/projects", "GET /api/agents", "GET /api/identity"):
         await ask(route)
     await ask("GET /api/agents/{name}", name="ann")

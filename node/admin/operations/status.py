@@ -301,6 +301,7 @@ async def _warnings(call: Call, counts: Mapping[ProjectId, OnlyHere]) -> list[No
     return [
         *(at_risk.copy_warnings(call.services, counts) if is_active else ()),
         *(await at_risk.deletion_warnings(call.services) if is_active else ()),
+        *(await at_risk.order_warnings(call.services) if is_active else ()),
         *(catch_up_warnings(call.services.mesh) if is_active else ()),
         *key_warnings(call.services.mesh),
         *await sharing_warnings(call.services),

@@ -21,7 +21,7 @@ from node.cli.calls import (
 )
 from node.cli.command_group import EXISTING_FILE, CommandGroup, json_option
 from node.cli.node_api import Api, Node, with_node
-from node.cli.privacy.other_nodes import covered_by, print_outcomes, unconfirmed_by
+from node.cli.privacy.other_nodes import UNKNOWN_USER, covered_by, print_outcomes, unconfirmed_by
 from node.cli.privacy.subject_list import memory_parts
 from node.cli.privacy.user_options import AGENT_OF_USER, PROJECT_OF_USER, USER_ID
 from node.cli.terminal import next_page, print_json, print_pairs, table
@@ -220,6 +220,8 @@ def _print_hold(answer: Answer) -> None:
     )
     done = "released its part" if answer["released_at"] else "placed its part"
     print_outcomes(answer["nodes"], done)
+    if answer.get("found_nothing"):
+        click.echo(UNKNOWN_USER, err=True)
 
 
 COMMANDS = (hold,)

@@ -15,6 +15,11 @@ from node.cli.privacy.erasures import PENDING
 from node.cli.progress import shown_progress
 from node.cli.terminal import memory_count, print_lines
 
+UNKNOWN_USER: Final = (
+    "No node has data for this id in this scope, so the step covers only future data. Check the "
+    "spelling."
+)
+
 request_option: Final = click.option(
     "--request",
     "subject_request",

@@ -29,6 +29,7 @@ STEPS: Final = {
     "erase": "erase the data",
     "export_again": "export again: {} was not read",
     "await_restriction": "wait for {} to confirm the restriction",
+    "allow_restriction": "ask the operator of {} to list this node in erasure.officer_nodes",
     "erase_rest": "erase what is left on {}",
     "await_erasure": "wait for {} to confirm the erasure",
     "ask_operator": "ask the operator: {} could not be searched",

@@ -70,6 +70,7 @@ class SubjectList:
         for memory_id, holders in self.found.items():
             homes = {holder or self.homes.get(memory_id) for holder in holders}
             self.found[memory_id] = {None} if node_id in homes else homes
+        self.homes = {key: home for key, home in self.homes.items() if home != node_id}
 
     @property
     def not_searched(self) -> dict[str, str]:

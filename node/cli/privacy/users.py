@@ -14,7 +14,13 @@ from node.cli.command_group import CommandGroup, json_option
 from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import new_file
 from node.cli.privacy.holdings import NO_USER_DATA, user_lines
-from node.cli.privacy.other_nodes import exit_if_open, print_outcomes, request_option, save_copy
+from node.cli.privacy.other_nodes import (
+    UNKNOWN_USER,
+    exit_if_open,
+    print_outcomes,
+    request_option,
+    save_copy,
+)
 from node.cli.privacy.user_options import user_options
 from node.cli.progress import shown_progress
 from node.cli.terminal import (
@@ -26,6 +32,11 @@ from node.cli.terminal import (
     print_lines,
     safe,
     table,
+)
+
+NOT_RESTRICTED: Final = (
+    "This node knows of no restriction of the user in this scope. One for another node's agent "
+    "outside of a project is lifted on that node."
 )
 
 all_agents_option: Final = click.option(
@@ -244,6 +255,8 @@ def restrict(node: Node, all_agents: bool, lift: bool, as_json: bool, **request:
         verb = "restored" if lift else "restricted"
         click.echo(f"{memory_count(done['changed'])} {verb}")
         print_outcomes(done.get("nodes", ()), f"{verb} {{}}")
+        if done.get("found_nothing"):
+            click.echo(NOT_RESTRICTED if lift else UNKNOWN_USER, err=True)
     exit_unless_complete([done])
 
 

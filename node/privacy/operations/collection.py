@@ -75,7 +75,7 @@ class Collection:
     def leave_out(self, members: Sequence[NodeId]) -> None:
         """Count failed members as read, since they are known to have nothing."""
         self.sources = [each for each in self.sources if each.node_id not in members]
-        self._unasked |= dict.fromkeys(members)
+        self._unasked = dict.fromkeys(members) | self._unasked
 
     @property
     def nodes(self) -> list[NodeReached]:

@@ -152,6 +152,7 @@ async def _of_user(call: Call, given: CopyUserInput) -> _Job:
     if places is not None:  # the scope stands for all agents, so it depends on every member
         others = {*reach.members_of(call, None)} - {*homes}
         unasked |= {each: places.unread.get(each) for each in others}
+        unasked |= dict.fromkeys(places.partly_read, reach.PARTLY_SEEN)
     collection = Collection(call, dict.fromkeys([own, *homes], whose), unasked)
     await collection.begin()
     if collection.failed:  # a member that lets nobody read it still says whether it has the id

@@ -25,7 +25,7 @@ from node.api.inputs import (
     described,
 )
 from node.api.operation import Call, operation
-from node.api.results import CursorPage, Time, UsedLimit
+from node.api.results import CursorPage, Omittable, Time, UsedLimit
 from node.api.route import Route
 from node.privacy.operations import order_results, reach
 from node.privacy.operations.erasures import READERS, ScopeInput, find_scope
@@ -90,6 +90,7 @@ class HoldInfo(OrderInfo):
     hold: int
     ground: str
     review_at: Time | None
+    found_nothing: Omittable[bool] = UNSET  # from `hold_user`: no node has the id
 
 
 class HoldPage(CursorPage):

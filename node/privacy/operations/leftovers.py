@@ -151,8 +151,13 @@ class _Check:
                 f"The node {name} also has users outside the projects that it shares with this "
                 "node, and does not tell whether this user is one of them."
             )
-            in_page = _in_page(name, EVERY_AGENT)
-            yield Leftover("unseen", text, _on_its_node(name), node_id, page_remedy=in_page)
+            check = (
+                f"This node can check that only if the operator of {name} lists it in "
+                "`erasure.officer_nodes`."
+            )
+            by_call = f"{_on_its_node(name)} {check}"
+            in_page = f"{_in_page(name, EVERY_AGENT)} {check}"
+            yield Leftover("unseen", text, by_call, node_id, page_remedy=in_page)
 
     def _stored(self, node_id: NodeId, holder: UserHolder) -> Leftover:
         name = self._name(node_id)

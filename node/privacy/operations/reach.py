@@ -26,7 +26,9 @@ from storage.rows.privacy.personal_texts import TextFilter
 MAX_LISTED: Final = 10_000
 """The most matches of one node in a call."""
 NOT_SEARCHED: Final = "the search did not cover it"
-PARTLY_SEEN: Final = "it also has users in projects that this node is not a member of"
+PARTLY_SEEN: Final = (
+    "it also has users at agents that this node may not see; see erasure.officer_nodes"
+)
 
 
 @dataclass(slots=True, kw_only=True)

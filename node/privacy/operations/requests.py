@@ -11,11 +11,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Annotated, Any, ClassVar, Final
 
-import trio
 from msgspec import UNSET, structs
 from pydantic import Field
 
-from erasure import bundle, requests
+from erasure import bundle, order_progress, requests
 from erasure.offline.schema import BASES
 from erasure.progress import read_outcome
 from node.access.tokens import Permission
@@ -33,11 +32,11 @@ from node.api.operation import Call, operation
 from node.api.results import CursorPage, Omittable, Result, Time, UsedLimit
 from node.api.route import TEXT, Reply, Route
 from node.privacy.answer_letter import NO_DATA, letter
-from node.privacy.operations import reach
 from node.privacy.operations.erasures import READERS, find_request
 from node.privacy.operations.holds import Label
 from node.privacy.operations.leftovers import checked_again
 from node.privacy.operations.names import node_labels
+from node.privacy.operations.user_places import find_places
 from node.privacy.request_state import NextStep, OpenStep, RequestFile
 from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput
@@ -47,7 +46,7 @@ from storage.postgres.pool import Tx
 from storage.rows.deletion import erasures
 from storage.rows.mesh import former_members
 from storage.rows.privacy import subject_requests
-from storage.rows.privacy.subject_requests import SubjectRequest
+from storage.rows.privacy.subject_requests import CHECK, RESTRICTION, SubjectRequest
 
 OTHER_RIGHTS: Final = frozenset({"gdpr-15", "gdpr-16", "gdpr-18", "gdpr-20", "gdpr-21"})
 """GDPR articles of rights other than erasure: access, correction, restriction, copy, objection."""
@@ -174,7 +173,7 @@ class RequestPage(CursorPage):
 async def _request_info(call: Call, found: RequestFile) -> RequestInfo:
     services = call.services
     request = found.request
-    missing = {gap.node_id for gap in request.gaps}.difference(found.gone)
+    missing = {gap.node_id for gap in request.gaps if gap.step.kind != CHECK}.difference(found.gone)
     open_steps = found.open_steps().items()
     namesakes = await services.db.read(subject_requests.with_reference, request.reference)
     return RequestInfo(
@@ -255,16 +254,31 @@ async def _read_file(call: Call, request: SubjectRequest) -> RequestFile:
     held = [await read(bundle.is_held_by_peers, own, one) for one in request.erasures]
     unsearched = await read(_unsearched, request) if request.erasures else ()
     gone = await _gone(call, request)
-    return RequestFile(request, statuses, any(held), own, unsearched=unsearched, gone=gone)
+    refusing = await _refusing(call, request)
+    return RequestFile(request, statuses, any(held), own, refusing, unsearched, gone)
+
+
+async def _refusing(call: Call, request: SubjectRequest) -> set[NodeId]:
+    """The nodes that have answered a restriction of the request without confirming it."""
+    if all(gap.step.kind != RESTRICTION for gap in request.gaps):
+        return set()
+    found = await call.services.db.read(order_progress.unconfirmed, call.services.orders.rights)
+    return {
+        node_id
+        for (node_id, verdict), orders in found.items()
+        if verdict is not None and request.number in map(order_progress.request_of, orders)
+    }
 
 
 async def _checked_file(call: Call, number: int) -> RequestFile:
-    """The same, with what the nodes have now for a user who was erased for it."""
+    """The same, after recording what the nodes have now for a user who was erased for it."""
     found = await _read_file(call, await call.services.db.read(find_request, number))
     if not found.erasures:
         return found
     checked = await checked_again(call, found.erasures[0], found.request.erasures)
-    return structs.replace(found, leftovers=checked.leftovers or ())
+    left = [(each.cause, each.node_id or found.own_node) for each in checked.leftovers or ()]
+    await call.services.db.transact(subject_requests.note_check, number, left)
+    return structs.replace(found, request=await call.services.db.read(find_request, number))
 
 
 async def _unsearched(tx: Tx, request: SubjectRequest) -> set[NodeId]:
@@ -278,10 +292,10 @@ async def _gone(call: Call, request: SubjectRequest) -> set[NodeId]:
     """The nodes that a step has missed, and that have left and were declared wiped since."""
     services = call.services
     access = services.access.current
-    left = {gap.node_id for gap in request.gaps} - access.nodes().keys()
+    own = services.local.node_id
+    left = {gap.node_id for gap in request.gaps} - {own, *access.nodes()}
     if not left:
         return left
-    own = services.local.node_id
     unwiped = await services.db.read(former_members.unwiped, access.projects.values(), own)
     return left - {each.node_id for each in unwiped}
 
@@ -299,8 +313,10 @@ async def change_request(call: Call, given: ChangeRequestInput) -> RequestInfo:
     if given.refusal_ground is not None and given.refusal_ground not in REFUSALS:
         raise not_allowed("refusal_ground", one_of(sorted(REFUSALS)), given.refusal_ground)
     now = call.services.local.wall()
-    if given.refusal_ground == NO_DATA:
-        await _check_all_read(call, await _checked_file(call, given.id))
+    if given.decision is not None:
+        checked = await _checked_file(call, given.id)
+        if given.refusal_ground == NO_DATA:
+            await _check_all_read(call, checked)
     changed = await call.services.db.transact(_change, given, now)
     return await _request_info(call, await _read_file(call, changed))
 
@@ -309,22 +325,18 @@ async def _check_all_read(call: Call, found: RequestFile) -> None:
     """Raise Conflict unless the person can be told that there is no data.
 
     A search leaves no record in the register, so without a step all members must be online now.
+    Any id serves for asking them, since their answer on what is out of sight is the same for all.
     """
     unread = {one for nodes in found.open_steps().values() for one in nodes}
-
-    async def connect(member: NodeId) -> None:
-        if await call.services.mesh.members.connect(member) is None:
-            unread.add(member)
-
+    places = await find_places(call, "anybody", None)
+    unread |= places.partly_read
     if not (found.request.steps or found.erasures):
-        async with trio.open_nursery() as nursery:
-            for member in reach.members_of(call, None):
-                nursery.start_soon(connect, member)
+        unread |= places.unread.keys()
     if unread:
         raise Conflict(
             "the answer cannot be that there is no data, because there may be some on "
             f"{', '.join(node_labels(call.services, unread))}; look for the person's data again "
-            "once every node can be read"
+            "once every node is online and lets this one read it (erasure.officer_nodes)"
         )
 
 

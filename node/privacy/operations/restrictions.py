@@ -173,7 +173,7 @@ async def restrict_everywhere(
         terms = Terms(
             user=None if user_id is None else user_digest(user_id),
             memories=None if whose.ids is None else tuple(whose.ids),
-            placed_by=actor,
+            placed_by=actor if request is None else f"request {request}",
         )
         done = await placing.place(
             "restriction", whose.owner, terms, actor=actor, user_id=user_id, homes=homes

@@ -31,7 +31,7 @@ from node.privacy.operations.restrictions import (
     restrict_everywhere,
     restriction_info,
 )
-from node.privacy.operations.users import ExportUserInput, owner_of
+from node.privacy.operations.users import ExportUserInput, leaves_scope_open, owner_of, surveyed
 from node.privacy.orders import Done
 from storage.errors import Conflict
 from storage.model import Scope
@@ -86,6 +86,7 @@ class UserRestriction(Result):
     complete: bool  # all of those have confirmed the step
     restriction: Omittable[int] = UNSET  # the number of the one that the call has placed
     nodes: Omittable[list[NodeReached]] = UNSET
+    found_nothing: Omittable[bool] = UNSET  # no node has the id; for a lift, it had no restriction
 
 
 class UserOrders(Result):
@@ -106,8 +107,13 @@ async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction
     """Hide a user's memories from all agents and peers, and refuse new ones, until it is lifted.
 
     The restriction reaches each member by itself; `nodes` says which have confirmed it so far.
+    If an officer names no scope, it is the `default` of `locate_user`, or all agents while a member
+    may have more than that covers.
     """
-    whose = TextFilter(given.user_id, await owner_of(call, given))
+    owner, places = await surveyed(call, given)
+    if places.doubts() and leaves_scope_open(call, given):
+        owner = None
+    whose = TextFilter(given.user_id, owner)
     in_force = await call.services.db.read(orders.restricted_users, user_digest(given.user_id))
     same = [
         each
@@ -115,9 +121,12 @@ async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction
         if not each.is_ended and each.header.owner == whose.owner
         if each.covered <= {user.owner.id for user in in_force}  # no erasure has ended a part
     ]
-    done = await restrict_everywhere(call, whose, same, given.subject_request)
+    await reach.check_request(call, given.subject_request)
+    is_unknown = places.is_nowhere(owner)
+    request = None if is_unknown else given.subject_request  # the id may be mistyped
+    done = await restrict_everywhere(call, whose, same, request)
     result = await _result(call, whose, [done], restricted=True)
-    return structs.replace(result, restriction=done.order.number)
+    return structs.replace(result, restriction=done.order.number, found_nothing=is_unknown or UNSET)
 
 
 @operation(Permission.ERASE, Route("POST", "/api/users/unrestrict"), rate="admin")
@@ -137,7 +146,8 @@ async def unrestrict_user(call: Call, given: LiftUserInput) -> UserRestriction:
             scope = "the agent's project" if wider.header.owner else "all agents"
             raise Conflict(f"the user is restricted for {scope}; lift it there")
     ended = await order_results.end_all(call, chosen)
-    return await _result(call, TextFilter(given.user_id, owner), ended, restricted=False)
+    result = await _result(call, TextFilter(given.user_id, owner), ended, restricted=False)
+    return structs.replace(result, found_nothing=not ended or UNSET)
 
 
 def _includes(call: Call, wider: Scope | None, owner: Scope | None) -> bool:
@@ -177,16 +187,20 @@ async def _other_nodes(call: Call, whose: TextFilter) -> list[str]:
 async def hold_user(call: Call, given: HoldUserInput) -> HoldInfo:
     """Protect a user's present and future memories from deletion until the hold is released.
 
-    The hold reaches each member by itself; `nodes` says which have confirmed it so far.
+    The hold reaches each member by itself; `nodes` says which have confirmed it so far. If an
+    officer names no scope, it covers all agents, unless the id may mean different people.
     """
     terms = hold_terms(call, given.ground, given.by, given.review_date)
     if given.repeats is not None:
         return await repeat_hold(call, given.repeats)
-    owner = await owner_of(call, given)
+    owner, places = await surveyed(call, given)
+    if leaves_scope_open(call, given):
+        owner = None
     if owner is not None:
         await check_known(call, UserScope.of(owner, given.user_id), owner)
     terms = structs.replace(terms, user=user_digest(given.user_id))
-    return await hold_everywhere(call, owner, terms, user_id=given.user_id)
+    hold = await hold_everywhere(call, owner, terms, user_id=given.user_id)
+    return structs.replace(hold, found_nothing=places.is_nowhere(owner) or UNSET)
 
 
 @operation(READERS, Route("POST", "/api/users/orders"), reads_only=True)

@@ -39,7 +39,7 @@ class LocateUserInput(Input):
 
 
 class UserLocation(Result):
-    """The `owners` that have a user's id, and the members that could not be asked (`unread`).
+    """The `owners` that have a user's id, and the members that may have more (`unread`).
 
     `default` is what a call covers that names no scope. If it is null, such a call is refused
     when there are several owners, and covers all agents when there is none.
@@ -66,12 +66,23 @@ class Places(msgspec.Struct, frozen=True):
     services: Services
     answers: dict[NodeId, UserHoldings]
     unread: dict[NodeId, str]
+    partly_read: set[NodeId]  # these have users out of sight, at agents that the call may mean
 
     def __iter__(self) -> Iterator[Place]:
         for node_id, answer in self.answers.items():
             for holder in answer.holders:
                 if holder.agent_id or holder.project_id:  # else it is a token of the whole node
                     yield Place(node_id, holder)
+
+    def doubts(self) -> dict[NodeId, str]:
+        """The members that may have more than they have named, each with the reason."""
+        return dict.fromkeys(self.partly_read, reach.PARTLY_SEEN) | self.unread
+
+    def is_nowhere(self, owner: Scope | None) -> bool:
+        """Whether every node has ruled out data for the user, in a scope or for all agents."""
+        has_data = any(owner is None or each.is_within(owner) for each in self)
+        has_turns = any(each.has_orphan_turns for each in self.answers.values())
+        return not (has_data or has_turns or self.doubts())
 
     def owners(self) -> list[Scope]:
         """The projects that have the id, and the agents that have it outside of a project."""
@@ -173,11 +184,14 @@ async def find_places(call: Call, user_id: str, owner: Scope | None) -> Places:
     seen_id = None if seen is None else seen.id
     spooled = await services.store_waiting()
     here = await services.db.read(read_holdings, digest, spooled, owner_id=seen_id)
-    places = Places(services, {services.local.node_id: here}, {})
+    places = Places(services, {services.local.node_id: here}, {}, set())
+    may_be_unseen = seen is None and (owner is None or services.orders.rights.is_anywhere(owner))
     replies = await ask_holdings(services.mesh, reach.members_of(call, owner), digest, seen_id)
     for node_id, reply in replies.items():
         if isinstance(reply, UserHoldings):
             places.answers[node_id] = reply
+            if reply.has_unseen_users and may_be_unseen:
+                places.partly_read.add(node_id)
         else:
             places.unread[node_id] = str(reply)
     return places
@@ -199,5 +213,5 @@ async def locate_user(call: Call, given: LocateUserInput) -> UserLocation:
     return UserLocation(
         owners=[*map(places.describe, places.owners())],
         default=None if default is None else places.describe(default),
-        unread=[reach.outcome(call, node_id, why) for node_id, why in places.unread.items()],
+        unread=[reach.outcome(call, node_id, why) for node_id, why in places.doubts().items()],
     )

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 
+import msgspec
 import trio
 from msgspec import structs
 
@@ -59,9 +60,9 @@ from storage.errors import Conflict, InvalidInput, MnemeshError, ScopeErased
 from storage.model import Handle, Memory, MemoryId, Scope, ScopeKind, iso_time
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erasures, holdings, scopes, user_scopes
-from storage.rows.deletion.holdings import PeerCopies
+from storage.rows.deletion.holdings import LegalHold, PeerCopies
 from storage.rows.knowledge import related_rows
-from storage.rows.privacy import restrictions
+from storage.rows.privacy import holds, orders, restrictions
 from storage.user_scope import UserScope
 
 
@@ -132,7 +133,7 @@ async def coverage_of(call: Call, given: _AnyInput) -> Coverage:
     if isinstance(given, ExportUserInput | EraseUserInput) and given.all_agents:
         _check_all_agents(call, given)
         return Coverage(None)
-    if _leaves_scope_open(call, given):
+    if leaves_scope_open(call, given):
         places = await find_places(call, given.user_id, None)
         return Coverage(await places.chosen(), places)
     return Coverage(await _named_owner(call, given))
@@ -149,7 +150,7 @@ async def user_of(call: Call, given: UserInput | EraseUserInput) -> UserScope:
     return UserScope.of(owner or _own_agent(call), given.user_id)
 
 
-def _leaves_scope_open(call: Call, given: _AnyInput) -> bool:
+def leaves_scope_open(call: Call, given: _AnyInput) -> bool:
     is_named = given.agent_id is not None or given.project is not None
     return not is_named and call.credential.bound is None and _is_officer_without_agent(call)
 
@@ -184,7 +185,7 @@ def _own_agent(call: Call) -> Scope:
     return Scope(ScopeKind.AGENT, call.agent(call.services.reloader.current.agent.name).id)
 
 
-async def _surveyed(call: Call, given: _AnyInput) -> tuple[Scope | None, Places]:
+async def surveyed(call: Call, given: _AnyInput) -> tuple[Scope | None, Places]:
     """The owner of an input, and what the nodes that it concerns have for the user."""
     owner, places = await coverage_of(call, given)
     return owner, places or await find_places(call, given.user_id, owner)
@@ -214,7 +215,7 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
     `complete` whether no other agent has data for the user either. Nothing is erased if a legal
     hold is on the user anywhere in the scope.
     """
-    owner, places = await _surveyed(call, given)
+    owner, places = await surveyed(call, given)
     if owner is None:
         covered = await _all_scopes(call, given, places)
     else:
@@ -222,7 +223,7 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
     refusal: MnemeshError | None = await _legal_hold(call, covered, places)
     if refusal is not None and not given.dry_run:
         raise refusal
-    for_whole_node = owner is None or _leaves_scope_open(call, given)
+    for_whole_node = owner is None or leaves_scope_open(call, given)
     if owner is None and not (given.dry_run or given.assert_absent):
         await _refuse_waiting(call, given.user_id, covered)
     group = secrets.token_hex(16) if for_whole_node else None
@@ -428,6 +429,15 @@ async def _checked_copies(
     return checked
 
 
+async def _holds_on(tx: Tx, digest: bytes) -> list[LegalHold]:
+    """The open holds that name a user, for any agent or project."""
+    found = []
+    for order in await orders.select(tx, kind="hold", user=digest):
+        for hold in await holds.page(tx, hold_id=order.number, released=False):
+            found.append(msgspec.convert(hold, LegalHold, from_attributes=True))
+    return found
+
+
 async def _count_rows(tx: Tx, user: UserScope) -> dict[str, int]:
     counted = {
         f"pg.{table.name}": await user_scopes.count_rows(tx, table.name, user)
@@ -441,7 +451,7 @@ async def _count_rows(tx: Tx, user: UserScope) -> dict[str, int]:
 )
 async def report_user(call: Call, given: UserInput) -> UserReport:
     """What this node holds for a user, who may read it, and how long it is kept."""
-    owner, places = await _surveyed(call, given)
+    owner, places = await surveyed(call, given)
     user = UserScope.of(owner or _own_agent(call), given.user_id)
     services = call.services
     node = services.local
@@ -450,6 +460,10 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
     ids = await db.read(_memory_ids, user)
     found = await db.read(holdings.inventory, None, ids, now, node.node_id)
     found = structs.replace(found, copies=await _checked_copies(call, user, found.copies))
+    if call.credential.bound is None:  # a hold covers the user even where they have no data yet
+        placed = await db.read(_holds_on, user.digest)
+        every = {each.hold_id: each for each in (*found.holds, *placed)}
+        found = structs.replace(found, holds=[*every.values()])
     readers = find_viewers(services.agents, found.groups)
     periods = reported_periods(
         services.index,
@@ -458,12 +472,12 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
         sees_whole_node=call.credential.bound is None,
     )
     held = describe_holdings(call, found, readers, periods, partial(agent_name, services))
-    unread = {*places.unread}
+    unread = {*places.doubts()}
     if owner is None:
         unread |= {
             x for x in places.answers if x != node.node_id and not places.has_nothing(x, None)
         }
-    elif node.keys.has_agent(owner.id) and not _leaves_scope_open(call, given):
+    elif node.keys.has_agent(owner.id) and not leaves_scope_open(call, given):
         unread.clear()  # they can have only copies
     return UserReport(
         **structs.asdict(held),

@@ -67,7 +67,11 @@ export function Orders({ kind, rows, none, changed, me }) {
     choose(null);
   };
   const question = (row) => ({ title: texts.title(numberOf(row)), ask: texts.ask(numberOf(row), H.covered(row)), yes: texts.yes });
-  const button = (row) => !row.released_at && html`<button class="link" aria-label=${question(row).title} onClick=${() => choose(row)}>${texts.open}</button>`;
+  const button = (row) => {
+    if (row.released_at) return null;
+    if (!row.ends_here) return html`<span class="quiet">${H.endsOn(row.placed_on)}</span>`;
+    return html`<button class="link" aria-label=${question(row).title} onClick=${() => choose(row)}>${texts.open}</button>`;
+  };
   return html`${chosen && html`<${Confirm} key=${numberOf(chosen)} texts=${question(chosen)} act=${end} cancel=${() => choose(null)} />`}
     ${(rows.length > 0 || none) && html`<${Table} name=${texts.name} rows=${rows} none=${none} columns=${[
       [texts.number, numberOf],

@@ -115,6 +115,11 @@ export const O = {
       long: `The export did not cover ${listed(nodes)}. Repeat it from the links below once that is possible.`,
       isUnfinished: true,
     }),
+    allow_restriction: (nodes) => ({
+      short: "Ask the operator",
+      long: `The restriction does not cover every agent on ${listed(nodes)}. It will once the operator there lists this node in erasure.officer_nodes.`,
+      isUnfinished: true,
+    }),
     await_restriction: (nodes) => ({
       short: "Wait for the restriction",
       long: `The confirmation from ${listed(nodes)} is missing. A node that is down restricts its part when it returns.`,
@@ -324,6 +329,7 @@ export const O = {
     inForce: "In force",
     notEverywhere: (state) => `${state}, but not on every node`,
     confirmedBy: (nodes) => `Confirmed by ${listed(nodes)}.`,
+    endsOn: (node) => `End it on ${node}.`,
     placedOn: (node) => `It was placed on ${node}.`,
     ground: "Ground",
     by: "Placed by",
@@ -355,7 +361,7 @@ export const O = {
   },
   places: {
     found: (owners) => `Data for this ID is stored by ${owners.map(({ kind, name, nodes }) => `the ${kind} ${name} on ${listed(nodes)}`).join("; ")}.`,
-    unread: ({ name, why }) => `The node ${name} may have more, but could not be asked, because ${why}.`,
+    unread: ({ name, why }) => `The node ${name} may have data that is not listed, because ${why}.`,
   },
   preview: {
     title: "What this node would delete",

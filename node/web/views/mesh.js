@@ -38,7 +38,7 @@ function Walk({ id, me }) {
   return html`<section><h2>${T.mesh.walk}</h2>
     <p class="quiet">${T.mesh.hops}</p>
     <form class="ask" onSubmit=${submit}>
-      <label class="grow">${T.mesh.memory}<input name="memory" required defaultValue=${id} /></label>
+      <label class="grow">${T.mesh.memory}<input name="memory" required pattern="\\s*[0-9a-fA-F\\-]{32,36}\\s*" title=${T.mesh.wholeId} defaultValue=${id} /></label>
       <button>${T.mesh.show}</button>
     </form>
     ${id && html`<${Copies} key=${asked} id=${id} me=${me} />`}</section>`;

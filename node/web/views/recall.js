@@ -2,7 +2,7 @@
 import { html, useState } from "../vendor/preact.js";
 import { post } from "../api.js";
 import { useMemory } from "../memory.js";
-import { ANY_DAY, Answer, Gaps, Table, When, filtersOf, isDayFilter, localTime, short, useAnswer } from "../parts.js";
+import { ANY_DAY, Answer, Gaps, Marked, Table, When, filtersOf, isDayFilter, localTime, short, useAnswer } from "../parts.js";
 import { withSpellings } from "../scope.js";
 import { T } from "../texts.js";
 
@@ -75,7 +75,7 @@ function Found({ answer, isUserKept, open }) {
   const isIncomplete = meta.degraded.length > 0 || isUserKept || (mesh && mesh.answered < mesh.members);
   return html`<div>
     <${Gaps} of=${meta.degraded} />
-    ${mesh && html`<p class="quiet">${meshText(mesh)} ${isUserKept && T.recall.userKept}</p>`}
+    ${mesh && html`<p class="quiet"><${Marked} text=${meshText(mesh)} /> ${isUserKept && T.recall.userKept}</p>`}
     ${constraints.length > 0 && html`<h2>${T.recall.constraints}</h2>
       <ul>${constraints.map((each) => html`<li><strong>${each.entity}</strong>: ${each.content}</li>`)}</ul>`}
     ${meta.weak && results.length > 0 && html`<p class="quiet">${T.recall.weak}</p>`}

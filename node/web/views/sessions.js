@@ -16,8 +16,8 @@ const authorOf = (turn) => [turn.agent || short(turn.agent_id), turn.node].filte
 const Details = ({ of, open }) => html`<button class="link" onClick=${() => open(of)}>${T.recall.details}</button>`;
 
 /** Who said an entry of a context. A colleague goes by its name, since all of them speak as "assistant". */
-function speakerOf(entry) {
-  if (!entry.agent) return entry.who;
+function speakerOf(entry, receiver) {
+  if (!entry.agent) return (entry.who === "assistant" && receiver) || entry.who;
   const isAuthor = !entry.who || ["assistant", entry.agent.toLowerCase()].includes(entry.who.toLowerCase());
   return isAuthor ? authorOf(entry) : `${entry.who} (${authorOf(entry)})`;
 }
@@ -36,7 +36,7 @@ function Turn({ of, isRun, isOwn, replaced, open }) {
 const Context = ({ of, receiver, open }) => html`<li class="received"><details>
   <summary>${S.context(of, receiver)}</summary>
   <${Table} name=${S.context(of, receiver)} rows=${of.memories} none=${of.missing ? "" : S.empty} columns=${[
-    [S.memory, (row) => html`<div><${LongText} brief text=${[speakerOf(row), row.content].filter(Boolean).join(": ")} /></div>`, "main"],
+    [S.memory, (row) => html`<div><${LongText} brief text=${[speakerOf(row, receiver), row.content].filter(Boolean).join(": ")} /></div>`, "main"],
     [S.section, (row) => row.section],
     [S.said, (row) => html`<${When} at=${row.created_at} />`],
     [T.memories.more, (row) => html`<${Details} of=${row} open=${open} />`, "action"],

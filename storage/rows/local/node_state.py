@@ -63,6 +63,8 @@ DELIVERY_FLOOR = "delivery_floor"
 """The key with the number, as text, from which all feeds count since the last restore."""
 GAP = 1_000_000_000
 """Upper bound on a node's deletions, or a feed's deliveries, between a backup and its restore."""
+ORDER_GAP = 1_000
+"""The same for its holds or restrictions, whose numbers people type."""
 NUMBERS_PER_MS = 1_000
 """Upper bound on the diffs, deletion records or deliveries that a node stores in a millisecond."""
 
@@ -184,6 +186,7 @@ async def mark_restored(tx: Tx, *, catch_up: bool) -> None:
     such wait (quarantine) that an earlier start began ends.
     """
     await skip_lost_numbers(tx)
+    await tx.fetch(SQL.skip_order_numbers, gap=ORDER_GAP)
     await tx.execute(SQL.drop_prefix, prefix=TICKETS)  # they may have been used or revoked since
     if catch_up:
         await put(tx, RESTORED, b"1")

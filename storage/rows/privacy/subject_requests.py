@@ -19,6 +19,8 @@ from storage.postgres.queries import load
 SQL = load("subject_requests")
 EXPORT: Final = "export"
 RESTRICTION: Final = "restriction"
+CHECK: Final = "check"
+"""The kind of step that looks for what the erasure of a user has left."""
 MATCHES: Final = "matches"
 """The person of a step for the matches of a search."""
 NOBODY: Final = "nobody"
@@ -139,10 +141,10 @@ async def add_erasure(tx: Tx, number: int, erasure_id: str) -> None:
 
 
 class Step(NamedTuple):
-    """An export or a restriction that was made for a request."""
+    """An export, a restriction or a check that was made for a request."""
 
-    kind: str  # EXPORT or RESTRICTION
-    person: str  # a short hash of a user id, MATCHES or NOBODY
+    kind: str  # EXPORT, RESTRICTION or CHECK
+    person: str  # a short hash of a user id, MATCHES or NOBODY; for a check, why data may be left
     owner: str | None = None  # the start of an agent's or project's id; None for all agents
 
     def covers(self, other: Step) -> bool:
@@ -181,9 +183,24 @@ async def note_step(
     gaps = request.gaps
     closed = {gap for gap in gaps if step.covers(gap.step) and gap.node_id in reached}
     opened = {Gap(step, node_id) for node_id in missed}
-    unreached = {gap.to_text() for gap in (gaps - closed) | opened}
-    if unreached != {*request.unreached} or step.kind not in request.steps:
-        steps = sorted({*request.steps, step.kind})
+    await _set_gaps(tx, request, step.kind, (gaps - closed) | opened)
+
+
+async def note_check(tx: Tx, number: int, leftovers: Iterable[tuple[str, NodeId]]) -> None:
+    """Record why and where data may be left, in place of what the last check has found."""
+    request = await get(tx, number, lock=True)
+    if request is None:
+        return
+    others = {gap for gap in request.gaps if gap.step.kind != CHECK}
+    found = {Gap(Step(CHECK, cause), node_id) for cause, node_id in leftovers}
+    await _set_gaps(tx, request, CHECK, others | found)
+
+
+async def _set_gaps(tx: Tx, request: SubjectRequest, kind: str, gaps: Iterable[Gap]) -> None:
+    unreached = {gap.to_text() for gap in gaps}
+    if unreached != {*request.unreached} or kind not in request.steps:
+        number = request.number
+        steps = sorted({*request.steps, kind})
         await tx.execute(SQL.set_steps, number=number, steps=steps, unreached=sorted(unreached))
         await _log(tx, number)
 

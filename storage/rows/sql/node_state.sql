@@ -87,6 +87,11 @@ FROM public.schema_migrations m ORDER BY m.version DESC LIMIT 1;
 -- restore.
 SELECT setval('recv_seq', nextval('recv_seq') + :gap);
 
+-- name: skip_order_numbers
+-- The same for the numbers of holds and restrictions. An earlier release has only the first of these sequences.
+SELECT setval(numbers, nextval(numbers) + :gap)
+FROM unnest(ARRAY[to_regclass('erasure_holds_hold_id_seq'), to_regclass('restriction_numbers')]) AS numbers;
+
 -- name: raise_numbers
 -- Advance that sequence to a number, unless it is beyond it.
 SELECT setval('recv_seq', :least) WHERE nextval('recv_seq') < :least;

@@ -62,8 +62,10 @@ UPDATE subject_requests SET decision = :decision, refusal_ground = :refusal_grou
 WHERE number = :number;
 
 -- name: add_erasure
--- Record an erasure that fulfils the request; returns no row if it is recorded already.
-UPDATE subject_requests SET erasures = erasures || :erasure_id::text
+-- Record an erasure that fulfils the request, which outdates the last check; returns no row if it is recorded already.
+UPDATE subject_requests
+SET erasures = erasures || :erasure_id::text, steps = array_remove(steps, 'check'),
+    unreached = ARRAY(SELECT gap FROM unnest(unreached) AS gap WHERE gap NOT LIKE 'check %')
 WHERE number = :number AND NOT :erasure_id::text = ANY (erasures) RETURNING true;
 
 -- name: set_steps

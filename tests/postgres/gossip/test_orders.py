@@ -21,6 +21,7 @@ from tests.support.officer_calls import allow, call
 pytestmark = pytest.mark.slow
 
 CARA = {"user_id": "cara"}
+CHECKED = {"identity_checked": True}
 EVERYWHERE = {**CARA, "all_agents": True}
 
 
@@ -111,6 +112,83 @@ async def test_what_a_key_holder_cannot_cover_is_named(aged):
     assert not await is_held(second, alone, "loner")
 
 
+async def test_a_step_without_a_scope_names_a_node_that_has_users_out_of_sight(aged):
+    first, second = await two(aged)
+    await second.node.agent("loner", "tea", None)
+    await note(second, "alone", "loner")
+    await note(first, "of Cara")
+    located = await call(first.node, "locate_user", **CARA)
+    assert [each["node_id"] for each in located["unread"]] == [second.node.id.hex()]
+    assert len((await call(first.node, "report_user", **CARA))["unread"]) == 1
+    assert b"was only partly read" in await call(first.node, "collect_user", **CARA)
+    assert b"partly read" not in await call(first.node, "collect_user", **CARA, project="team")
+    made = await call(first.node, "add_request", reference="7", basis="gdpr-15")
+    refusal = {"decision": "refused", "refusal_ground": "no-data"}
+    with pytest.raises(Conflict, match="there may be some"):
+        await call(first.node, "change_request", id=made["request"], **refusal)
+
+    for step in (
+        await call(first.node, "hold_user", **CARA, ground="law"),
+        await call(first.node, "restrict_user", **CARA, subject_request=made["request"]),
+    ):
+        assert (step["complete"], states(step)) == (False, ["partial"])
+    (open_step,) = (await call(first.node, "get_request", id=made["request"]))["open_steps"]
+    assert open_step["step"] == "allow_restriction"
+    warnings = (await call(first.node, "status"))["warnings"]
+    (warning,) = [each for each in warnings if each["code"] == "order_unconfirmed"]
+    assert "2 steps" in warning["text"]
+    assert first.node.id.hex() in warning["todo"]
+    assert len((await call(first.node, "report_user", **CARA, agent_id="first"))["holds"]) == 1
+
+    allow(second.node, first.node)
+    await confirmed(first, 2)
+    assert (await call(first.node, "locate_user", **CARA))["unread"] == []
+
+
+async def test_the_list_of_requests_keeps_what_the_check_of_an_erasure_has_found(aged):
+    first, second = await two(aged)
+    await second.node.agent("loner", "tea", None)
+    await note(second, "alone", "loner", user_id="dan")
+    await note(first, "of Cara")
+    made = await call(first.node, "add_request", reference="7", basis="gdpr-17-1-a", **CHECKED)
+    await call(first.node, "erase_user", **CARA, subject_request=made["request"])
+
+    async def listed() -> str:
+        (request,) = (await call(first.node, "list_requests", answered=True))["requests"]
+        return request["next_step"]
+
+    assert await listed() == "check"
+    await call(first.node, "change_request", id=made["request"], decision="granted")
+    assert await listed() == "ask_operator"
+    allow(second.node, first.node)
+    assert (await call(first.node, "get_request", id=made["request"]))["next_step"] == "send"
+    assert await listed() == "send"
+
+
+async def test_the_key_holder_sees_and_ends_what_an_agents_home_has_placed(aged):
+    first, second = await two(aged)
+    await note(second, "of Cara")
+    assert (await call(second.node, "restrict_user", **CARA, agent_id="second"))["complete"]
+    (seen,) = await orders_of(first)
+    assert (seen["name"], seen["ends_here"]) == ("second", True)
+    assert (await call(first.node, "unrestrict_user", **CARA))["complete"]
+    assert await readable(second) == {"of Cara"}
+    assert (await call(first.node, "unrestrict_user", **CARA))["found_nothing"]
+
+
+async def test_restricting_an_id_that_nobody_has_does_not_fulfil_a_request(aged):
+    first, _ = await two(aged)
+    made = await call(
+        first.node, "add_request", reference="7", basis="gdpr-18", identity_checked=True
+    )
+    number = made["request"]
+    assert (await call(first.node, "restrict_user", **CARA, subject_request=number))[
+        "found_nothing"
+    ]
+    assert (await call(first.node, "get_request", id=number))["next_step"] == "restrict"
+    assert (await call(first.node, "hold_user", **CARA, ground="law"))["found_nothing"]
+
+
 async def test_an_agent_outside_of_projects_is_reached_where_officers_are_allowed(aged):
     first, second = await two(aged)
     third = await aged.join("third")
@@ -118,7 +196,8 @@ async def test_an_agent_outside_of_projects_is_reached_where_officers_are_allowe
     await second.node.agent("loner", "tea", None)
     alone = await note(second, "alone", "loner")
     allow(second.node, first.node)
-    hold = await call(first.node, "hold_user", **CARA, ground="law")
+    (loner,) = (await call(first.node, "locate_user", **CARA))["owners"]
+    hold = await call(first.node, "hold_user", **CARA, agent_id=loner["key"], ground="law")
     assert (hold["complete"], states(hold)) == (True, ["confirmed"] * 2)
     assert await is_held(second, alone, "loner")
     assert await orders_of(third) == []
@@ -133,6 +212,7 @@ async def test_a_member_without_the_key_neither_places_nor_ends_one_elsewhere(ag
 
     await call(first.node, "hold_user", **CARA, project="team", ground="law")
     (hold,) = (await call(second.node, "list_holds"))["holds"]
+    assert not hold["ends_here"]
     with pytest.raises(Conflict, match="end it there"):
         await call(second.node, "release_hold", id=hold["hold"])
     (order,) = await second.node.services.db.read(orders.select, kind="hold")
@@ -200,10 +280,14 @@ async def test_a_request_learns_of_a_late_confirmation(aged):
     first, second = await two(aged)
     made = await call(first.node, "add_request", reference="7", basis="gdpr-18")
     await aged.stop(second)
+    mistyped = {"user_id": "carra", "subject_request": made["request"]}
+    await call(first.node, "restrict_user", **mistyped)
+    await call(first.node, "unrestrict_user", user_id="carra")
     await call(first.node, "restrict_user", **EVERYWHERE, subject_request=made["request"])
     assert len((await call(first.node, "get_request", id=made["request"]))["missing_nodes"]) == 1
     await aged.start(second)
     await confirmed(first, 1)
+    await confirmed(first, 0, "carra")
     assert not (await call(first.node, "get_request", id=made["request"])).get("missing_nodes")
 
 
@@ -238,6 +322,7 @@ async def test_a_restored_node_has_the_later_orders_before_it_deletes_or_serves(
 
     await until(serves, "the end of the restore", 30)
     assert await readable(member, "dan") == set()
+    assert (await orders_of(member, "dan"))[0]["restriction"] > 1_000, "no number is used again"
     assert await member.node.has(parse_id(shared, "id"))
     await note(member, "of Eve", user_id="eve")
 

@@ -89,16 +89,21 @@ class Rights(NamedTuple):
         Only its origin knows what a list or all agents are for, so that node must end such an
         order while it is a member. An adopted one may be a part of what another node has placed.
         """
-        is_origin_gone = header.origin != self.own and header.origin not in self.access.nodes()
         if mandate.is_authentic and mandate.signer == header.origin:
             return True
         if header.is_adopted and (self.is_own(mandate) or self._is_of_officers(mandate)):
             return True
         if header.owner is None:
-            return is_origin_gone and (self.is_own(mandate) or bool(mandate.granted))
+            return self.is_gone(header.origin) and bool(mandate.granted)
         projects = self.projects_of(header.owner)
-        has_keys = bool(projects) and projects <= mandate.granted
-        return has_keys or (is_origin_gone and self.is_own(mandate))
+        return bool(projects) and projects <= mandate.granted
+
+    def is_left_alone(self, order: Order) -> bool:
+        """Whether no other node has a say in an order any more, so that this one may end it."""
+        return self.is_gone(order.header.origin) and not self.audience(order)
+
+    def is_gone(self, node_id: NodeId) -> bool:
+        return node_id != self.own and node_id not in self.access.nodes()
 
     def _is_of_officers(self, mandate: Mandate) -> bool:
         return mandate.is_authentic and mandate.signer in self.officer_nodes

@@ -648,6 +648,7 @@ class Operations:
         id: int,
         *,
         identity_checked: bool | None = None,
+        searched: bool | None = None,
         due_date: datetime | date | str | None = None,
         extension_reason: str | None = None,
         decision: Literal["granted", "partly", "refused"] | None = None,
@@ -670,6 +671,8 @@ class Operations:
 
         What was done about a request: identity checked, time extended, or answered.
 
+        `searched` says that a search of every node has found nothing more to erase.
+
         HTTP: `POST /api/requests/{id}`. Access: erase.
         """
         return self._invoke(
@@ -678,6 +681,7 @@ class Operations:
             {
                 "id": id,
                 "identity_checked": identity_checked,
+                "searched": searched,
                 "due_date": due_date,
                 "extension_reason": extension_reason,
                 "decision": decision,

@@ -1520,7 +1520,7 @@ class HoldInfo(Record, frozen=True, kw_only=True):
     released_at: datetime | None
     user_id: str | None
     placed_on: str | None
-    ends_here: bool
+    ends_on: str | None
     complete: bool
     nodes: list[NodeReached]
 
@@ -2552,7 +2552,7 @@ class PlacedRestriction(Record, frozen=True, kw_only=True):
     released_at: datetime | None
     user_id: str | None
     placed_on: str | None
-    ends_here: bool
+    ends_on: str | None
     complete: bool
     nodes: list[NodeReached]
 

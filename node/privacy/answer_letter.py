@@ -71,6 +71,10 @@ OPEN_STEPS: Final[Mapping[OpenStep, str]] = {
         "[A node has not restricted the data at all of its agents. Draft this letter again once "
         "its operator has allowed that, or explain here what is missing.]"
     ),
+    "restrict_again": (
+        "[A node was not searched, so its data is not restricted. Search and restrict again, and "
+        "draft this letter again, or explain here what is missing.]"
+    ),
     "erase_rest": (
         "[Data is still stored under the person's id. Erase what the erasure's details name, "
         "and draft this letter again, or explain here why the data stays.]"
@@ -84,6 +88,7 @@ OPEN_STEPS: Final[Mapping[OpenStep, str]] = {
         "say and draft this letter again, or explain here what became of that node.]"
     ),
 }
+_STILL_IN_USE: Final = {"erase_rest", "await_restriction", "allow_restriction", "restrict_again"}
 GROUNDS: Final[Mapping[str, str]] = {
     "gdpr-17-3-a": (
         "the data is needed to exercise the right of freedom of expression and information "
@@ -160,7 +165,7 @@ def _unfinished(found: RequestFile) -> list[OpenStep]:
 
 def _done(found: RequestFile, article: str, open_steps: Collection[OpenStep]) -> Iterator[str]:
     """What was done, without a claim that an open step would make untrue."""
-    if not {"erase_rest", "await_restriction", "allow_restriction"}.isdisjoint(open_steps):
+    if not _STILL_IN_USE.isdisjoint(open_steps):
         return
     if article == ERASURE and (
         "ask_operator" in open_steps or (open_steps and found.found_nothing)

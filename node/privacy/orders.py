@@ -109,30 +109,37 @@ class Orders:
             order = await self._get(order_id)
             return Done(order) if order.is_ended else await self._end(order, actor)
 
-    def may_end(self, order: Order) -> bool:
-        """What `check_may_end` will find, without reading the keys."""
+    def ends_on(self, order: Order) -> str | None:
+        """Where an order can be ended, or None for this node. Reads no keys, so it serves lists."""
         rights = self.rights
         holders = self._mesh.links.roster.key_holders
         held = (key for key, each in rights.access.projects.items() if rights.own in holders(each))
-        return rights.may_end(order.header, Mandate(rights.own, True, frozenset(held)))
+        return self._ends_on(order, Mandate(rights.own, True, frozenset(held)))
+
+    def _ends_on(self, order: Order, mandate: Mandate) -> str | None:
+        rights = self.rights
+        origin = order.header.origin
+        if rights.may_end(order.header, mandate) or rights.is_left_alone(order):
+            return None
+        return self.name_of(origin) if origin in rights.access.nodes() else "a key holder"
 
     async def check_may_end(self, order: Order) -> None:
         """Raises Conflict unless this node may end an order."""
-        await self._signed_end(order.header)
+        await self._signed_end(order)
 
-    async def _signed_end(self, header: Header) -> tuple[bytes, Mandate]:
+    async def _signed_end(self, order: Order) -> tuple[bytes, Mandate]:
+        header = order.header
         record = OrderRecord(
             header=header, signer=self._node.node_id, hlc=self._stamp(), ended_at=self._node.wall()
         )
         wire, mandate = await trio.to_thread.run_sync(self._sign, record)
-        if not self.rights.may_end(header, mandate):
-            name = self.name_of(header.origin)
-            raise Conflict(f"the node {name} has placed this {header.kind}; end it there")
+        if place := self._ends_on(order, mandate):
+            raise Conflict(f"another node has placed this {header.kind}; end it on {place}")
         return wire, mandate
 
     async def _end(self, order: Order, actor: str) -> Done:
         header = order.header
-        wire, mandate = await self._signed_end(header)
+        wire, mandate = await self._signed_end(order)
         new = NewRecord(wire=wire, mandate=mandate, number=order.number)
         done = await self._enforce(await self._store(new, header.id), actor)
         await self._send(done.order)
@@ -349,7 +356,7 @@ class Orders:
             order = (await self._enforce(order, ACTOR)).order
         elif not order.is_ended and order.header.kind == "restriction" and order.user_digest:
             erased, lapsed = await self._db.read(self._parts_without_effect, order, restricted)
-            if erased >= order.covered and order.header.origin == rights.own:
+            if erased >= order.covered and self._answers_for(order):
                 if await self._db.read(orders.has_waiting_erasures):
                     return True  # or a member would serve the user until it hears of the erasure
                 order = (await self._end(order, ACTOR)).order
@@ -365,6 +372,12 @@ class Orders:
         if rights.is_own(order.mandate):
             await self._sign_with_new_keys(order)
         return False
+
+    def _answers_for(self, order: Order) -> bool:
+        """Whether this node has placed an order, or may end it in place of a former member."""
+        rights = self.rights
+        origin = order.header.origin
+        return origin == rights.own or (rights.is_gone(origin) and self.ends_on(order) is None)
 
     async def _parts_without_effect(
         self, tx: Tx, order: Order, restricted: Collection[UserScope]

@@ -14,13 +14,15 @@ from erasure.erasure_context import State, reached
 from erasure.issue import FINAL
 from erasure.offline.schema import BASES
 from erasure.requests import ErasureStatus
+from storage.identity.order_records import Verdict
 from storage.model import NodeId, ScopeKind
-from storage.rows.privacy.subject_requests import CHECK, EXPORT, RESTRICTION, Step, SubjectRequest
+from storage.rows.privacy.subject_requests import CHECK, EXPORT, RESTRICTION, Gap, SubjectRequest
 
 OpenStep = Literal[
     "export_again",
     "allow_restriction",
     "await_restriction",
+    "restrict_again",
     "erase_rest",
     "await_erasure",
     "ask_operator",
@@ -38,10 +40,6 @@ NextStep = Literal[
     "answer",
     "send",
 ]
-_AFTER_GAP: Final[Mapping[str, OpenStep]] = {
-    EXPORT: "export_again",
-    RESTRICTION: "await_restriction",
-}
 _AFTER_LEFTOVER: Final[Mapping[str, OpenStep]] = {
     "stored": "erase_rest",
     "unanswered": "await_erasure",
@@ -68,9 +66,10 @@ class RequestFile(msgspec.Struct, frozen=True):
     erasures: Sequence[ErasureStatus]
     is_held_by_peers: bool  # a legal hold keeps records at another node
     own_node: NodeId = b""
-    refusing: Collection[NodeId] = ()  # the nodes that allow only a part of a restriction, or none
+    verdicts: Mapping[NodeId, Verdict | None] = {}  # of those that lack one of its restrictions
     unsearched: Collection[NodeId] = ()  # the nodes that each erased list of matches has missed
     gone: Collection[NodeId] = ()  # the nodes that a step has missed, and that were wiped since
+    revoked: Collection[NodeId] = ()  # those that have left, but were not declared wiped
 
     @property
     def found_nothing(self) -> bool:
@@ -81,9 +80,7 @@ class RequestFile(msgspec.Struct, frozen=True):
         """What is missing from the steps that were taken, the most urgent first, with its nodes."""
         found: dict[OpenStep, set[NodeId]] = {step: set() for step in get_args(OpenStep)}
         for gap in self.request.gaps:
-            if gap.step.kind == RESTRICTION and gap.node_id in self.refusing:
-                found["allow_restriction"].add(gap.node_id)
-            elif gap.node_id not in self.gone and (step := _step_after(gap.step)):
+            if gap.node_id not in self.gone and (step := self._step_after(gap)):
                 found[step].add(gap.node_id)
         for erasure in self.erasures:
             if not reached(erasure.state, State.CERTIFIED):
@@ -120,8 +117,13 @@ class RequestFile(msgspec.Struct, frozen=True):
         causes = {gap.step.person for gap in self.request.gaps if gap.step.kind == CHECK}
         return CHECK not in self.request.steps or not causes.isdisjoint(_UNDER_WAY)
 
-
-def _step_after(missed: Step) -> OpenStep | None:
-    if missed.kind == CHECK:
-        return _AFTER_LEFTOVER.get(missed.person)
-    return _AFTER_GAP[missed.kind]
+    def _step_after(self, gap: Gap) -> OpenStep | None:
+        if gap.step.kind == CHECK:
+            return _AFTER_LEFTOVER.get(gap.step.person)
+        if gap.step.kind == EXPORT:
+            return "export_again"
+        if gap.node_id in self.revoked:
+            return "ask_operator"
+        if gap.node_id not in self.verdicts:  # nothing is on its way, as after a partial search
+            return "restrict_again"
+        return "await_restriction" if self.verdicts[gap.node_id] is None else "allow_restriction"

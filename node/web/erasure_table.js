@@ -17,4 +17,5 @@ export const ErasureTable = ({ rows, chosen }) => html`<${Table} name=${E.title}
   [E.details, (row) => (row.erasure_id === chosen
     ? html`<span class="quiet">${E.shown}</span>`
     : html`<button class="link" onClick=${() => go("erasures", { id: row.erasure_id })}>${E.details}</button>`), "action"],
-]} />`;
+]} />
+  ${rows.some((row) => row.kind === "user") && html`<p class="quiet">${E.onlyItsScope}</p>`}`;

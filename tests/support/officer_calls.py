@@ -14,7 +14,7 @@ from node.api.table import OPERATIONS
 from tests.support.mesh import MeshNode
 
 
-async def call(node: MeshNode, name: str, **fields: Any) -> Any:
+async def call(node: MeshNode, name: str, /, **fields: Any) -> Any:
     """The JSON of an operation's result, or its bytes."""
     operation = OPERATIONS[name]
     made = Call(node.services, node.services.authority, TRUSTED_LOCAL, operation)

@@ -30,9 +30,10 @@ STEPS: Final = {
     "export_again": "export again: {} was not read",
     "await_restriction": "wait for {} to confirm the restriction",
     "allow_restriction": "ask the operator of {} to list this node in erasure.officer_nodes",
+    "restrict_again": "search and restrict again: {} was not searched",
     "erase_rest": "erase what is left on {}",
     "await_erasure": "wait for {} to confirm the erasure",
-    "ask_operator": "ask the operator: {} could not be searched",
+    "ask_operator": "ask the operator: {} is revoked, or could not be searched",
     "search_again": "search again: {} was not searched",
     "check": "check the erasure with `request show`",
     "answer": "record the answer",
@@ -145,6 +146,18 @@ def request_identity(answer: Answer) -> None:
     \b
     Example:
       mnemesh request identity 7
+    """
+    _print_request(answer)
+
+
+@request.command("searched")
+@calls(Api.change_request, id=NUMBER, searched=True)
+def request_searched(answer: Answer) -> None:
+    """Record that a new search of every node has found nothing more to erase.
+
+    \b
+    Example:
+      mnemesh request searched 7
     """
     _print_request(answer)
 

@@ -34,7 +34,7 @@ class OrderInfo(Result, kw_only=True):
     For a user, `name` is null if it covers all agents. `user_id` is null if this node cannot know
     it. Only the node that has placed or ended it lists the other `nodes`; on any other,
     `placed_on` names its origin. It is `complete` when all in that list have confirmed it.
-    Unless it `ends_here`, only its origin can end it.
+    `ends_on` says where it can be ended, if not on this node.
     """
 
     covers: str
@@ -45,7 +45,7 @@ class OrderInfo(Result, kw_only=True):
     released_at: Time | None
     user_id: str | None = None
     placed_on: str | None = None
-    ends_here: bool = True
+    ends_on: str | None = None
     complete: bool = True
     nodes: list[NodeReached] = field(default_factory=list)
 
@@ -74,7 +74,7 @@ async def with_progress(call: Call, order: Order, info: OrderInfo) -> OrderInfo:
         name=info.name if info.covers != "user" else owner_name(call, order.header.owner),
         user_id=await placing.user_of(order),
         placed_on=None if origin == placing.rights.own else placing.name_of(origin),
-        ends_here=placing.may_end(order),
+        ends_on=placing.ends_on(order),
         complete=all(each.reached for each in nodes),
         nodes=nodes,
     )

@@ -142,6 +142,8 @@ async def note_step(
     await call.services.db.transact(
         subject_requests.note_step, number, step, reached=reached, missed=missed
     )
+    if not is_empty:
+        await call.services.db.transact(subject_requests.note_kind, number, subject_requests.FOUND)
 
 
 def step_of(call: Call, kind: str, whose: TextFilter) -> subject_requests.Step:

@@ -41,12 +41,13 @@ from node.privacy.request_state import NextStep, OpenStep, RequestFile
 from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput
 from storage.identity.clock import is_future
+from storage.identity.order_records import Verdict
 from storage.model import NodeId, ScopeKind, iso_time
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erasures
 from storage.rows.mesh import former_members
 from storage.rows.privacy import subject_requests
-from storage.rows.privacy.subject_requests import CHECK, RESTRICTION, SubjectRequest
+from storage.rows.privacy.subject_requests import CHECK, FOUND, RESTRICTION, SEARCH, SubjectRequest
 
 OTHER_RIGHTS: Final = frozenset({"gdpr-15", "gdpr-16", "gdpr-18", "gdpr-20", "gdpr-21"})
 """GDPR articles of rights other than erasure: access, correction, restriction, copy, objection."""
@@ -98,13 +99,17 @@ class RequestListInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class ChangeRequestInput(RequestNumber):
-    """What was done about a request: identity checked, time extended, or answered."""
+    """What was done about a request: identity checked, time extended, or answered.
+
+    `searched` says that a search of every node has found nothing more to erase.
+    """
 
     RULES: ClassVar[Mapping[str, Any]] = {
         "allOf": [both_or_none("due_date", "extension_reason"), _REFUSAL]
     }
 
     identity_checked: Flag = False
+    searched: Flag = False
     due_date: Day = None
     extension_reason: Text | None = None
     decision: Annotated[str, described(enum=[*DECISIONS])] | None = None
@@ -253,20 +258,20 @@ async def _read_file(call: Call, request: SubjectRequest) -> RequestFile:
     read = call.services.db.read
     held = [await read(bundle.is_held_by_peers, own, one) for one in request.erasures]
     unsearched = await read(_unsearched, request) if request.erasures else ()
-    gone = await _gone(call, request)
-    refusing = await _refusing(call, request)
-    return RequestFile(request, statuses, any(held), own, refusing, unsearched, gone)
+    gone, revoked = await _former_members(call, request)
+    verdicts = await _verdicts(call, request)
+    return RequestFile(request, statuses, any(held), own, verdicts, unsearched, gone, revoked)
 
 
-async def _refusing(call: Call, request: SubjectRequest) -> set[NodeId]:
-    """The nodes that have answered a restriction of the request without confirming it."""
+async def _verdicts(call: Call, request: SubjectRequest) -> dict[NodeId, Verdict | None]:
+    """The answers of the nodes that have not confirmed a restriction of the request."""
     if all(gap.step.kind != RESTRICTION for gap in request.gaps):
-        return set()
+        return {}
     found = await call.services.db.read(order_progress.unconfirmed, call.services.orders.rights)
     return {
-        node_id
+        node_id: verdict
         for (node_id, verdict), orders in found.items()
-        if verdict is not None and request.number in map(order_progress.request_of, orders)
+        if request.number in map(order_progress.request_of, orders)
     }
 
 
@@ -282,22 +287,25 @@ async def _checked_file(call: Call, number: int) -> RequestFile:
 
 
 async def _unsearched(tx: Tx, request: SubjectRequest) -> set[NodeId]:
-    """The nodes that every erased list of matches has missed."""
+    """The nodes that every erased list of matches has missed, and no later search has covered."""
+    if SEARCH in request.steps:
+        return set()
     rows = filter(None, [await erasures.get(tx, one) for one in request.erasures])
     missed = [{*x.config.get("not_searched", ())} for x in rows if x.kind == ScopeKind.SELECTION]
     return {*map(bytes.fromhex, set.intersection(*missed))} if missed else set()
 
 
-async def _gone(call: Call, request: SubjectRequest) -> set[NodeId]:
-    """The nodes that a step has missed, and that have left and were declared wiped since."""
+async def _former_members(call: Call, request: SubjectRequest) -> tuple[set[NodeId], set[NodeId]]:
+    """The nodes that a step has missed and that have left: those declared wiped, and the others."""
     services = call.services
     access = services.access.current
     own = services.local.node_id
     left = {gap.node_id for gap in request.gaps} - {own, *access.nodes()}
     if not left:
-        return left
+        return set(), set()
     unwiped = await services.db.read(former_members.unwiped, access.projects.values(), own)
-    return left - {each.node_id for each in unwiped}
+    revoked = left & {each.node_id for each in unwiped}
+    return left - revoked, revoked
 
 
 @operation(Permission.ERASE, Route("POST", "/api/requests/{id}"), rate="erase")
@@ -327,6 +335,11 @@ async def _check_all_read(call: Call, found: RequestFile) -> None:
     A search leaves no record in the register, so without a step all members must be online now.
     Any id serves for asking them, since their answer on what is out of sight is the same for all.
     """
+    if FOUND in found.request.steps and not found.erasures:
+        raise Conflict(
+            "the answer cannot be that there is no data, because an export for this request has "
+            "found some; if that was somebody else's, register the request again"
+        )
     unread = {one for nodes in found.open_steps().values() for one in nodes}
     places = await find_places(call, "anybody", None)
     unread |= places.partly_read
@@ -359,6 +372,8 @@ async def _change(tx: Tx, given: ChangeRequestInput, now: datetime) -> SubjectRe
         raise Conflict(f"the request was answered on {found.decided_at:%Y-%m-%d}")
     if given.identity_checked:
         await subject_requests.check_identity(tx, given.id, now)
+    if given.searched:
+        await subject_requests.note_kind(tx, given.id, SEARCH)
     if given.due_date is not None and given.extension_reason is not None:
         _check_extension(found, given.due_date, now)
         await subject_requests.extend(tx, given.id, given.due_date, given.extension_reason)

@@ -331,14 +331,14 @@ async def _without_key(call: Call, owner: Scope, places: Places) -> NoSigningKey
     if project := services.access.current.projects.get(owner.id):
         holders = " or ".join(key_holder_names(services, project)) or "a key holder"
         return NoSigningKey(
-            f"nothing was erased: only a node with the key of the project {project.name} can erase "
-            f"a user for all of its agents. Make this call on {holders}, or give this node the key "
-            "there with `mnemesh project holder add`"
+            f"only a node with the key of the project {project.name} can erase a user for all of "
+            f"its agents, so nothing was erased. Make this call on {holders}, or give this "
+            "node the key there with `mnemesh project holder add`"
         )
     if homes := node_labels(services, places.homes(owner)):
         return NoSigningKey(
-            f"nothing was erased: only its own node can erase a user of "
-            f"{_owner_text(places, owner)}. Make this call on {' or '.join(homes)}"
+            f"only its own node can erase a user of {_owner_text(places, owner)}, so nothing was "
+            f"erased. Make this call on {' or '.join(homes)}"
         )
     return None
 

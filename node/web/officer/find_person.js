@@ -3,7 +3,8 @@
  * ticks are only in this component's state, so they end with it.
  */
 import { html, useEffect, useMemo, useRef, useState } from "../vendor/preact.js";
-import { Marked, Table, moveTo, number, short } from "../parts.js";
+import { post } from "../api.js";
+import { Fault, Marked, Table, moveTo, number, short, useAnswer } from "../parts.js";
 import { Progress, WorkState, useWork } from "../work.js";
 import { Matches } from "./matches.js";
 import { MOST_MATCHES, causeOf, isFoundBy, keyOf, mergeMatches, searchNode, takenAlong } from "./search.js";
@@ -81,7 +82,12 @@ function Review({ search, unticked, untick, ...given }) {
   const [restricted, markRestricted] = useState(new Map());
   const nodeName = (id) => search.nodes.find((node) => node.id === id)?.name ?? short(id);
   const selection = { ...search, ticked, unticked, along, nodeName };
+  const { request } = given.answering;
+  const isClear = !matches.length && search.nodes.every((node) => node.state === "searched");
+  const closesGap = Boolean(isClear && request?.not_searched && !request.decision);
+  const noted = useAnswer(async () => closesGap && post(`/api/requests/${request.request}`, { searched: true }), [closesGap]);
   return html`<p role="status">${summary(search, matches)}</p>
+    ${noted.fault && html`<${Fault} fault=${noted.fault} />`}
     ${matches.length > 0 && html`<h2>${P.review}</h2>
       <p class="quiet">${P.howToReview}</p>
       <${SelectionActions} selection=${selection} total=${matches.length} restricted=${restricted} markRestricted=${markRestricted} ...${given} />

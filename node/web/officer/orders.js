@@ -69,7 +69,7 @@ export function Orders({ kind, rows, none, changed, me }) {
   const question = (row) => ({ title: texts.title(numberOf(row)), ask: texts.ask(numberOf(row), H.covered(row)), yes: texts.yes });
   const button = (row) => {
     if (row.released_at) return null;
-    if (!row.ends_here) return html`<span class="quiet">${H.endsOn(row.placed_on)}</span>`;
+    if (row.ends_on) return html`<span class="quiet">${H.endsOn(row.ends_on)}</span>`;
     return html`<button class="link" aria-label=${question(row).title} onClick=${() => choose(row)}>${texts.open}</button>`;
   };
   return html`${chosen && html`<${Confirm} key=${numberOf(chosen)} texts=${question(chosen)} act=${end} cancel=${() => choose(null)} />`}

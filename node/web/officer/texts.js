@@ -120,6 +120,11 @@ export const O = {
       long: `The restriction does not cover every agent on ${listed(nodes)}. It will once the operator there lists this node in erasure.officer_nodes.`,
       isUnfinished: true,
     }),
+    restrict_again: (nodes) => ({
+      short: "Restrict again",
+      long: `The search did not cover ${listed(nodes)}, so the data there is still in use. Search again, and restrict the matches.`,
+      isUnfinished: true,
+    }),
     await_restriction: (nodes) => ({
       short: "Wait for the restriction",
       long: `The confirmation from ${listed(nodes)} is missing. A node that is down restricts its part when it returns.`,
@@ -139,7 +144,7 @@ export const O = {
     }),
     ask_operator: (nodes) => ({
       short: "Ask the operator",
-      long: `Data under the person's ID may be left on ${listed(nodes)}, which could not be searched in full. The erasure's details say why.`,
+      long: `Data under the person's ID may be left on ${listed(nodes)}, which could not be searched in full. An erasure's details say why. A revoked node counts until its operator declares it wiped.`,
       isUnfinished: true,
     }),
     search_again: (nodes) => ({

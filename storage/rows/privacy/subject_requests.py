@@ -21,6 +21,10 @@ EXPORT: Final = "export"
 RESTRICTION: Final = "restriction"
 CHECK: Final = "check"
 """The kind of step that looks for what the erasure of a user has left."""
+SEARCH: Final = "search"
+"""A search of every node since the last erasure, which has found nothing more."""
+FOUND: Final = "found"
+"""An export that has found data."""
 MATCHES: Final = "matches"
 """The person of a step for the matches of a search."""
 NOBODY: Final = "nobody"
@@ -194,6 +198,12 @@ async def note_check(tx: Tx, number: int, leftovers: Iterable[tuple[str, NodeId]
     others = {gap for gap in request.gaps if gap.step.kind != CHECK}
     found = {Gap(Step(CHECK, cause), node_id) for cause, node_id in leftovers}
     await _set_gaps(tx, request, CHECK, others | found)
+
+
+async def note_kind(tx: Tx, number: int, kind: str) -> None:
+    """Record that a step of this kind was taken."""
+    if request := await get(tx, number, lock=True):
+        await _set_gaps(tx, request, kind, request.gaps)
 
 
 async def _set_gaps(tx: Tx, request: SubjectRequest, kind: str, gaps: Iterable[Gap]) -> None:

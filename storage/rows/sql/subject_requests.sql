@@ -62,9 +62,10 @@ UPDATE subject_requests SET decision = :decision, refusal_ground = :refusal_grou
 WHERE number = :number;
 
 -- name: add_erasure
--- Record an erasure that fulfils the request, which outdates the last check; returns no row if it is recorded already.
+-- Record an erasure that fulfils the request, which outdates the last check and search; returns no row if it is
+-- recorded already.
 UPDATE subject_requests
-SET erasures = erasures || :erasure_id::text, steps = array_remove(steps, 'check'),
+SET erasures = erasures || :erasure_id::text, steps = array_remove(array_remove(steps, 'check'), 'search'),
     unreached = ARRAY(SELECT gap FROM unnest(unreached) AS gap WHERE gap NOT LIKE 'check %')
 WHERE number = :number AND NOT :erasure_id::text = ANY (erasures) RETURNING true;
 

@@ -120,6 +120,7 @@ PRINTS = {
     "request list": Prints("", "{other} gdpr-15"),
     "request show": Prints("1", "{other}"),
     "request identity": Prints("1", "{other}"),
+    "request searched": Prints("1", "{other}"),
     "request letter": Prints("1", "{other} [name]"),
     "request answer": Prints("1 granted", "{other} granted"),
     "restriction list": Prints("", "none"),

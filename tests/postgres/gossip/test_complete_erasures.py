@@ -150,7 +150,7 @@ async def test_a_node_with_only_a_copy_and_without_the_key_says_where_to_erase(t
     done = await (await client_of(office)).erase_user(ANN, all_agents=True)
     assert sorted(places(done)) == [("stored", "lab", "planner"), ("stored", "office", "planner")]
     assert all(each.remedy.startswith("On lab, call") for each in done.leftovers)
-    with pytest.raises(Refused, match=r"nothing was erased.*Make this call on lab"):
+    with pytest.raises(Refused, match=r"nothing was erased\. Make this call on lab"):
         await (await team_on(office)).erase_user(ANN)
 
 

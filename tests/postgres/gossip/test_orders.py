@@ -170,7 +170,7 @@ async def test_the_key_holder_sees_and_ends_what_an_agents_home_has_placed(aged)
     await note(second, "of Cara")
     assert (await call(second.node, "restrict_user", **CARA, agent_id="second"))["complete"]
     (seen,) = await orders_of(first)
-    assert (seen["name"], seen["ends_here"]) == ("second", True)
+    assert (seen["name"], seen["ends_on"]) == ("second", None)
     assert (await call(first.node, "unrestrict_user", **CARA))["complete"]
     assert await readable(second) == {"of Cara"}
     assert (await call(first.node, "unrestrict_user", **CARA))["found_nothing"]
@@ -212,8 +212,8 @@ async def test_a_member_without_the_key_neither_places_nor_ends_one_elsewhere(ag
 
     await call(first.node, "hold_user", **CARA, project="team", ground="law")
     (hold,) = (await call(second.node, "list_holds"))["holds"]
-    assert not hold["ends_here"]
-    with pytest.raises(Conflict, match="end it there"):
+    assert hold["ends_on"] == hold["placed_on"]
+    with pytest.raises(Conflict, match="end it on"):
         await call(second.node, "release_hold", id=hold["hold"])
     (order,) = await second.node.services.db.read(orders.select, kind="hold")
     end = order_records.OrderRecord(
@@ -225,6 +225,63 @@ async def test_a_member_without_the_key_neither_places_nor_ends_one_elsewhere(ag
     wire = order_records.sign(end, second.node.local.identity.private_key, {})
     assert (await first.node.services.orders.take(wire, second.node.id)).verdict == "not_allowed"
     await confirmed(first, 1)
+
+
+async def test_only_a_key_holder_ends_the_hold_of_a_revoked_node(aged):
+    first, second = await two(aged)
+    third = await aged.join("third")
+    await first.node.linked(third.node)
+    await second.node.linked(third.node)
+    await call(first.node, "add_key_holder", name="team", node_id=second.node.id.hex())
+    await call(first.node, "hold_user", **CARA, project="team", ground="law")
+    await note(second, "of Dan", user_id="dan")
+    await call(first.node, "restrict_user", user_id="dan", project="team")
+    await confirmed(first, 1)
+    await aged.stop(first)
+    await call(second.node, "add_request", reference="7", basis="gdpr-18", **CHECKED)
+    await call(second.node, "restrict_user", user_id="eve", project="team", subject_request=1)
+    await second.node.projects.revoke("team", first.node.id.hex(), keep_memories=True)
+    assert (await call(second.node, "get_request", id=1))["next_step"] == "ask_operator"
+
+    async def has_heard() -> bool:
+        return (await orders_of(third))[0]["ends_on"] == "a key holder"
+
+    await until(has_heard, "the revocation", 30)
+    with pytest.raises(Conflict, match="end it on a key holder"):
+        await call(third.node, "release_hold", id=1)
+    assert (await call(second.node, "release_hold", id=1))["complete"]
+    assert await orders_of(third) == []
+    await call(second.node, "erase_user", user_id="dan", project="team")
+    await confirmed(third, 0, "dan")
+
+
+async def test_a_request_follows_searches_that_have_missed_a_node(aged):
+    first, second = await two(aged)
+    listed = {"memories": [await note(first, "of Cara")], "not_searched": [second.node.id.hex()]}
+    await call(first.node, "add_request", reference="7", basis="gdpr-18", **CHECKED)
+    await call(first.node, "restrict", **listed, subject_request=1)
+    assert (await call(first.node, "get_request", id=1))["next_step"] == "restrict_again"
+    await call(first.node, "restrict", memories=listed["memories"], subject_request=1)
+    assert (await call(first.node, "get_request", id=1))["next_step"] == "answer"
+
+    await call(first.node, "add_request", reference="8", basis="gdpr-17-1-a", **CHECKED)
+    await call(first.node, "erase_selection", **listed, subject_request=2)
+
+    async def asks_for_search() -> bool:
+        found = await call(first.node, "get_request", id=2)
+        return (found["next_step"], found["open_steps"]) == ("search_again", [])
+
+    await until(asks_for_search, "the end of the erasure", 30)
+    assert (await call(first.node, "change_request", id=2, searched=True))["next_step"] == "answer"
+
+
+async def test_no_data_is_no_answer_after_an_export_that_has_found_some(aged):
+    first = await aged.join("first")
+    await note(first, "of Cara")
+    await call(first.node, "add_request", reference="7", basis="gdpr-15", **CHECKED)
+    await call(first.node, "collect_user", **CARA, subject_request=1)
+    with pytest.raises(Conflict, match="has found some"):
+        await call(first.node, "change_request", id=1, decision="refused", refusal_ground="no-data")
 
 
 async def test_a_memory_is_hidden_while_any_restriction_covers_it(aged):

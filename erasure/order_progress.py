@@ -20,7 +20,7 @@ from storage.model import NodeId
 from storage.postgres.pool import Tx
 from storage.rows.privacy import orders, subject_requests
 from storage.rows.privacy.orders import Answer, Order
-from storage.rows.privacy.subject_requests import Step
+from storage.rows.privacy.subject_requests import Gap, Step
 
 MAX_KNOWN: Final = 20_000
 """So many entries fit into one list. A node is sent the others again, to no effect."""
@@ -96,8 +96,8 @@ async def _store_answer(tx: Tx, order: Order, peer: NodeId, answer: Answer) -> N
     made = await orders.lock_step(tx, order.id)
     if made is not None and answer.verdict is Verdict.CONFIRMED:  # also of the order's end
         number, step, not_searched = msgspec.msgpack.decode(made, type=RequestStep)
-        reached = {peer}.difference(not_searched)
-        await subject_requests.note_step(tx, number, step, reached=reached, missed=())
+        if order.is_ended or peer not in not_searched:
+            await subject_requests.close_gap(tx, number, Gap(step, peer))
 
 
 async def answers_to(tx: Tx, rights: Rights, order: Order) -> dict[NodeId, Answer | None]:
@@ -140,3 +140,11 @@ async def note_for_request(tx: Tx, rights: Rights, order: Order, made: RequestSt
     missed |= {node for node, x in answers.items() if not x or x.verdict is not Verdict.CONFIRMED}
     reached = rights.access.nodes().keys() - missed
     await subject_requests.note_step(tx, made.number, made.step, reached=reached, missed=missed)
+
+
+async def note_end(tx: Tx, order: Order) -> None:
+    """Let an unanswered request ask for a restriction again, once its last one was lifted."""
+    number = request_of(order)
+    live = await orders.select(tx, kind="restriction", only_live=True)
+    if number is not None and all(each.is_ended or request_of(each) != number for each in live):
+        await subject_requests.undo_restriction(tx, number)

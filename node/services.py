@@ -11,6 +11,7 @@ from erasure.erasure_context import ErasureContext
 from erasure.physical_schedule import PhysicalSchedule
 from erasure.user_holdings import SpooledUser
 from gossip.gossip_context import GossipContext
+from gossip.only_copies import OnlyCopies
 from node.access.approvals import Approvals
 from node.access.authority import Authority
 from node.agents.directory import AgentDirectory
@@ -30,7 +31,6 @@ from node.memory.context import WriteContext
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.memory.writing.scrubbing import Scrubbing
-from node.monitoring.only_copies import OnlyCopies
 from node.privacy.finder import SubjectFinder
 from node.privacy.orders import Orders
 from node.process.barrier import Barrier

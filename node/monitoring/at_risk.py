@@ -15,10 +15,10 @@ import trio
 from erasure import order_progress
 from gossip.cores.liveness import PeerState
 from gossip.gossip_context import GossipContext
+from gossip.only_copies import OnlyHere
 from gossip.views import members
 from node.monitoring.mesh_problems import is_cut_off, other_protocol, revoke_advice
 from node.monitoring.node_problems import MAX_LISTED
-from node.monitoring.only_copies import OnlyHere
 from node.services import Services
 from node.telemetry.problem_list import NodeProblem
 from storage.errors import MnemeshError, Unavailable

@@ -247,6 +247,8 @@ class Orders:
         else:
             effect = await self._effects.apply(order, self.rights, actor)
         await self._db.transact(orders.set_verdict, order.id, effect.answer)
+        if order.is_ended and order.step is not None:
+            await self._db.transact(order_progress.note_end, order)
         if order.is_ended and not self.rights.is_own(order.mandate):
             await self._db.transact(orders.retire, order.id)
         if order.verdict not in (None, effect.answer.verdict):

@@ -19,6 +19,7 @@ from gossip.drivers.copies.relay_cache import RelayCache
 from gossip.drivers.links.pending_replies import Calls, RunningQuestion
 from gossip.gossip_context import GossipContext
 from gossip.hooks import Announced, MeshHooks
+from gossip.only_copies import OnlyCopies
 from gossip.questions.digest_pull import MemberDigests
 from gossip.replica import Replica
 from gossip.wire.first_contact import Check, Redeem, Reply
@@ -62,7 +63,6 @@ from node.memory.settings import Quotas, WriteSettings
 from node.memory.superseding import marks
 from node.memory.writing.drafts import as_stored
 from node.monitoring.alert_series import create_alert_series
-from node.monitoring.only_copies import OnlyCopies
 from node.privacy.finder import SubjectFinder
 from node.privacy.orders import Orders
 from node.privacy.tiers import build_tiers, drop_scope

@@ -10,13 +10,13 @@ import trio
 
 from erasure import notices
 from erasure.tombstone import finish_unpurged
+from gossip import only_copies
 from node.access import token_uses
 from node.access.cluster_keys import take_new_token_secret
 from node.admin import keyring_start
 from node.embed.embedder_health import PROBE_INTERVAL_S
 from node.memory.items import outdated
 from node.memory.superseding import corrections
-from node.monitoring import only_copies
 from node.monitoring.gauges import measure
 from node.process import heap_trim
 from node.process.failover_state import Failover

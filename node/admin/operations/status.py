@@ -14,6 +14,7 @@ from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
 from gossip import views
 from gossip.drivers.members.roster_exchange import own_name
+from gossip.only_copies import OnlyHere
 from node.access.authority import OPEN
 from node.access.tokens import Permission
 from node.admin.operations.model import SwitchInfo, switch_info
@@ -24,7 +25,6 @@ from node.api.route import Reply, Route
 from node.monitoring import at_risk
 from node.monitoring.agreement_problems import catch_up_warnings
 from node.monitoring.mesh_problems import key_warnings
-from node.monitoring.only_copies import OnlyHere
 from node.monitoring.problem_checks import check_problems
 from node.monitoring.sharing_hints import sharing_warnings
 from node.monitoring.token_expiry import token_warnings

@@ -291,6 +291,7 @@ export const O = {
     actions: { restrict: "Restrict", hold: "Place a legal hold" },
     whose: "For",
     everywhere: "all agents on all nodes",
+    chooseFirst: "Choose whose data to restrict.",
     limited: "This does not cover what other agents store for the same user.",
     restrict: {
       ask: "This hides the user's memories, and refuses new ones until you lift the restriction. A node that is down gets it when it returns.",
@@ -395,7 +396,7 @@ export const O = {
     kinds: { agent: "Agent", project: "Project" },
     name: "Name or ID",
     retired: "retired",
-    help: "The field suggests the names on this node. You can also enter a removed agent, or an agent of another node.",
+    help: "The field suggests the names on this node. You can also enter a removed agent, or another node's agent in one of this node's projects.",
     submit: "Show what would be erased",
     title: ({ kind }) => `Erase this ${kind}`,
     ask: {

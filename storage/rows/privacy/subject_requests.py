@@ -190,6 +190,13 @@ async def note_step(
     await _set_gaps(tx, request, step.kind, (gaps - closed) | opened)
 
 
+async def close_gap(tx: Tx, number: int, gap: Gap) -> None:
+    """Record that a node has caught up with a step, and so with those that this step covers."""
+    request = await get(tx, number, lock=True)
+    if request is not None and gap in request.gaps:
+        await note_step(tx, number, gap.step, reached={gap.node_id}, missed=())
+
+
 async def note_check(tx: Tx, number: int, leftovers: Iterable[tuple[str, NodeId]]) -> None:
     """Record why and where data may be left, in place of what the last check has found."""
     request = await get(tx, number, lock=True)
@@ -204,6 +211,16 @@ async def note_kind(tx: Tx, number: int, kind: str) -> None:
     """Record that a step of this kind was taken."""
     if request := await get(tx, number, lock=True):
         await _set_gaps(tx, request, kind, request.gaps)
+
+
+async def undo_restriction(tx: Tx, number: int) -> None:
+    """Forget that step and its gaps, unless the request was answered or has led to an erasure."""
+    request = await get(tx, number, lock=True)
+    if request is not None and request.decision is None and not request.erasures:
+        steps = [each for each in request.steps if each != RESTRICTION]
+        unreached = sorted(x.to_text() for x in request.gaps if x.step.kind != RESTRICTION)
+        await tx.execute(SQL.set_steps, number=number, steps=steps, unreached=unreached)
+        await _log(tx, number)
 
 
 async def _set_gaps(tx: Tx, request: SubjectRequest, kind: str, gaps: Iterable[Gap]) -> None:

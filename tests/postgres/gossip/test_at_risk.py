@@ -7,8 +7,9 @@ from datetime import timedelta
 
 import pytest
 
+from gossip import only_copies
 from node.memory.modify import Changes, modify
-from node.monitoring import at_risk, only_copies
+from node.monitoring import at_risk
 from storage.model import ProjectId, ReadPolicy, Visibility
 from storage.rows.mesh import scarce_memories
 from tests.support.mesh import FAST, MeshNode, Town, until

@@ -145,6 +145,23 @@ async def test_a_step_without_a_scope_names_a_node_that_has_users_out_of_sight(a
     assert (await call(first.node, "locate_user", **CARA))["unread"] == []
 
 
+async def test_a_step_without_a_scope_covers_an_outside_agent_of_a_node_that_is_down(aged):
+    first, second = await two(aged)
+    await second.node.agent("loner", "tea", None)
+    alone = await note(second, "alone", "loner")
+    await note(second, "alone", "loner", user_id="dan")
+    await aged.stop(second)
+    await call(first.node, "hold_user", **CARA, ground="law")
+    await call(first.node, "restrict_user", user_id="dan")
+    await aged.start(second)
+    allow(second.node, first.node)
+    for user_id in ("cara", "dan"):
+        await confirmed(first, 1, user_id)
+    assert await is_held(second, alone, "loner")
+    with pytest.raises(Conflict):
+        await note(second, "more", "loner", user_id="dan")
+
+
 async def test_the_list_of_requests_keeps_what_the_check_of_an_erasure_has_found(aged):
     first, second = await two(aged)
     await second.node.agent("loner", "tea", None)
@@ -176,7 +193,7 @@ async def test_the_key_holder_sees_and_ends_what_an_agents_home_has_placed(aged)
     assert (await call(first.node, "unrestrict_user", **CARA))["found_nothing"]
 
 
-async def test_restricting_an_id_that_nobody_has_does_not_fulfil_a_request(aged):
+async def test_a_mistyped_or_lifted_restriction_does_not_fulfil_a_request(aged):
     first, _ = await two(aged)
     made = await call(
         first.node, "add_request", reference="7", basis="gdpr-18", identity_checked=True
@@ -187,6 +204,12 @@ async def test_restricting_an_id_that_nobody_has_does_not_fulfil_a_request(aged)
     ]
     assert (await call(first.node, "get_request", id=number))["next_step"] == "restrict"
     assert (await call(first.node, "hold_user", **CARA, ground="law"))["found_nothing"]
+
+    await note(first, "of Dan", user_id="dan")
+    await call(first.node, "restrict_user", user_id="dan", subject_request=number)
+    assert (await call(first.node, "get_request", id=number))["next_step"] == "answer"
+    await call(first.node, "unrestrict_user", user_id="dan")
+    assert (await call(first.node, "get_request", id=number))["next_step"] == "restrict"
 
 
 async def test_an_agent_outside_of_projects_is_reached_where_officers_are_allowed(aged):

@@ -80,7 +80,7 @@ def unused_options(group: click.Group, passed_on: Set[str]) -> list[str]:
         (function,) = ast.parse(source).body
         assert isinstance(function, ast.FunctionDef)
         _, *below = (ast.unparse(each).partition("(")[0] for each in function.decorator_list)
-        if below in (["calls"], ["calls_long"]):  # it sends every option that it declares
+        if below in (["calls"], ["calls_long"], ["calls_for_step"]):  # it sends all its options
             continue
         parts = [part for line in function.body for part in ast.walk(line)]
         used = {part.id for part in parts if isinstance(part, ast.Name)}

@@ -232,7 +232,9 @@ TABLES: Final = (
     TableRules("erasures", "unowned", exempt="journal of runs: handles, digests and times"),
     TableRules("erasure_holds", "unowned", exempt="hold register: ids, grounds and dates"),
     TableRules("order_answers", "unowned"),
-    TableRules("orders", "unowned", exempt="holds and restrictions; the user goes with their end"),
+    TableRules(
+        "officer_orders", "unowned", exempt="holds and restrictions; the user goes with their end"
+    ),
     TableRules(
         "issued_tokens",
         owners.OF_TOKEN,

@@ -1,5 +1,5 @@
 -- Holds and restrictions as they travel between nodes; see `storage/identity/order_records.py`.
-CREATE TABLE orders (
+CREATE TABLE officer_orders (
     id id16 PRIMARY KEY,
     kind text NOT NULL CHECK (kind IN ('hold', 'restriction')),
     -- What officers call it on this node. That of a hold is its number in `erasure_holds`. It is 0 if it has no effect.
@@ -28,14 +28,14 @@ CREATE TABLE orders (
     verdict text CHECK (verdict IN ('confirmed', 'partial', 'not_allowed')),
     changed integer NOT NULL DEFAULT 0
 );
-ALTER TABLE orders ALTER user_digest SET STATISTICS 0, ALTER wire SET STATISTICS 0, ALTER sealed_user SET STATISTICS 0;
-CREATE INDEX orders_number ON orders (kind, number);
-CREATE INDEX orders_user ON orders (user_digest) WHERE user_digest IS NOT NULL;
+ALTER TABLE officer_orders ALTER user_digest SET STATISTICS 0, ALTER wire SET STATISTICS 0, ALTER sealed_user SET STATISTICS 0;
+CREATE INDEX officer_orders_number ON officer_orders (kind, number);
+CREATE INDEX officer_orders_user ON officer_orders (user_digest) WHERE user_digest IS NOT NULL;
 CREATE SEQUENCE restriction_numbers;
 
 -- What other nodes have answered to the newest record of an order that this node has signed.
 CREATE TABLE order_answers (
-    order_id id16 NOT NULL REFERENCES orders ON DELETE CASCADE,
+    order_id id16 NOT NULL REFERENCES officer_orders ON DELETE CASCADE,
     node_id id16 NOT NULL,
     verdict text NOT NULL CHECK (verdict IN ('confirmed', 'partial', 'not_allowed')),
     changed integer NOT NULL,

@@ -2077,15 +2077,7 @@ CREATE TABLE public.node_state (
     value bytea NOT NULL
 );
 
-CREATE TABLE public.order_answers (
-    order_id public.id16 NOT NULL,
-    node_id public.id16 NOT NULL,
-    verdict text NOT NULL,
-    changed integer NOT NULL,
-    CONSTRAINT order_answers_verdict_check CHECK ((verdict = ANY (ARRAY['confirmed'::text, 'partial'::text, 'not_allowed'::text])))
-);
-
-CREATE TABLE public.orders (
+CREATE TABLE public.officer_orders (
     id public.id16 NOT NULL,
     kind text NOT NULL,
     number bigint NOT NULL,
@@ -2106,12 +2098,20 @@ CREATE TABLE public.orders (
     hidden bytea[] DEFAULT '{}'::bytea[] NOT NULL,
     verdict text,
     changed integer DEFAULT 0 NOT NULL,
-    CONSTRAINT orders_kind_check CHECK ((kind = ANY (ARRAY['hold'::text, 'restriction'::text]))),
-    CONSTRAINT orders_verdict_check CHECK ((verdict = ANY (ARRAY['confirmed'::text, 'partial'::text, 'not_allowed'::text])))
+    CONSTRAINT officer_orders_kind_check CHECK ((kind = ANY (ARRAY['hold'::text, 'restriction'::text]))),
+    CONSTRAINT officer_orders_verdict_check CHECK ((verdict = ANY (ARRAY['confirmed'::text, 'partial'::text, 'not_allowed'::text])))
 );
-ALTER TABLE ONLY public.orders ALTER COLUMN wire SET STATISTICS 0;
-ALTER TABLE ONLY public.orders ALTER COLUMN user_digest SET STATISTICS 0;
-ALTER TABLE ONLY public.orders ALTER COLUMN sealed_user SET STATISTICS 0;
+ALTER TABLE ONLY public.officer_orders ALTER COLUMN wire SET STATISTICS 0;
+ALTER TABLE ONLY public.officer_orders ALTER COLUMN user_digest SET STATISTICS 0;
+ALTER TABLE ONLY public.officer_orders ALTER COLUMN sealed_user SET STATISTICS 0;
+
+CREATE TABLE public.order_answers (
+    order_id public.id16 NOT NULL,
+    node_id public.id16 NOT NULL,
+    verdict text NOT NULL,
+    changed integer NOT NULL,
+    CONSTRAINT order_answers_verdict_check CHECK ((verdict = ANY (ARRAY['confirmed'::text, 'partial'::text, 'not_allowed'::text])))
+);
 
 CREATE TABLE public.outbox (
     id bigint NOT NULL,
@@ -2615,6 +2615,9 @@ ALTER TABLE ONLY public.node_lease
 ALTER TABLE ONLY public.node_state
     ADD CONSTRAINT node_state_pkey PRIMARY KEY (key);
 
+ALTER TABLE ONLY public.officer_orders
+    ADD CONSTRAINT officer_orders_pkey PRIMARY KEY (id);
+
 ALTER TABLE ONLY public.ontology_contradictions
     ADD CONSTRAINT ontology_contradictions_left_id_right_id_key UNIQUE (left_id, right_id);
 
@@ -2626,9 +2629,6 @@ ALTER TABLE ONLY public.ontology_proposals
 
 ALTER TABLE ONLY public.order_answers
     ADD CONSTRAINT order_answers_pkey PRIMARY KEY (order_id, node_id);
-
-ALTER TABLE ONLY public.orders
-    ADD CONSTRAINT orders_pkey PRIMARY KEY (id);
 
 ALTER TABLE ONLY public.outbox
     ADD CONSTRAINT outbox_pkey PRIMARY KEY (id);
@@ -2994,6 +2994,10 @@ CREATE INDEX memory_jobs_target ON public.memory_jobs USING btree (target_id) WH
 
 CREATE INDEX node_files_version ON public.node_files USING btree (version);
 
+CREATE INDEX officer_orders_number ON public.officer_orders USING btree (kind, number);
+
+CREATE INDEX officer_orders_user ON public.officer_orders USING btree (user_digest) WHERE (user_digest IS NOT NULL);
+
 CREATE INDEX ontology_contradictions_graph ON public.ontology_contradictions USING btree (graph_id);
 
 CREATE INDEX ontology_contradictions_right ON public.ontology_contradictions USING btree (right_id);
@@ -3008,10 +3012,6 @@ CREATE INDEX ontology_proposals_results ON public.ontology_proposals USING gin (
 ALTER INDEX public.ontology_proposals_results ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX ontology_proposals_state ON public.ontology_proposals USING btree (graph_id, status, updated_at DESC, id);
-
-CREATE INDEX orders_number ON public.orders USING btree (kind, number);
-
-CREATE INDEX orders_user ON public.orders USING btree (user_digest) WHERE (user_digest IS NOT NULL);
 
 CREATE INDEX outbox_ready ON public.outbox USING btree (priority, not_before) WHERE (state = ANY (ARRAY['ready'::text, 'sent'::text]));
 
@@ -3315,7 +3315,7 @@ ALTER TABLE ONLY public.ontology_proposals
     ADD CONSTRAINT ontology_proposals_graph_id_fkey FOREIGN KEY (graph_id) REFERENCES public.graphs(graph_id) ON DELETE CASCADE;
 
 ALTER TABLE ONLY public.order_answers
-    ADD CONSTRAINT order_answers_order_id_fkey FOREIGN KEY (order_id) REFERENCES public.orders(id) ON DELETE CASCADE;
+    ADD CONSTRAINT order_answers_order_id_fkey FOREIGN KEY (order_id) REFERENCES public.officer_orders(id) ON DELETE CASCADE;
 
 ALTER TABLE ONLY public.session_contexts
     ADD CONSTRAINT session_contexts_session_id_fkey FOREIGN KEY (session_id) REFERENCES public.sessions(id) ON DELETE CASCADE;

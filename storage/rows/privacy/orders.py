@@ -1,4 +1,4 @@
-"""Rows of `orders` and `order_answers`; see `storage/identity/order_records.py`."""
+"""Rows of `officer_orders` and `order_answers`; see `storage/identity/order_records.py`."""
 
 from __future__ import annotations
 

@@ -121,7 +121,7 @@ DELETE FROM erasure_holds WHERE hold_id IN (
 
 -- name: delete_orders
 -- Delete the holds and restrictions that ended before a time.
-DELETE FROM orders WHERE id IN (SELECT id FROM orders WHERE ended_at < :before LIMIT :limit);
+DELETE FROM officer_orders WHERE id IN (SELECT id FROM officer_orders WHERE ended_at < :before LIMIT :limit);
 
 -- name: delete_completed_jobs
 -- Delete old completed jobs.
@@ -346,7 +346,7 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     UNION ALL
     SELECT 'registers', false FROM erasure_holds WHERE released_at < :registers
     UNION ALL
-    SELECT 'registers', false FROM orders WHERE ended_at < :registers AND kind = 'restriction'
+    SELECT 'registers', false FROM officer_orders WHERE ended_at < :registers AND kind = 'restriction'
     UNION ALL
     SELECT 'diffs', EXISTS (SELECT FROM outbox o WHERE o.subject = d.memory_id AND o.topic = 'gossip.revision'
                             AND o.state IN ('ready', 'sent'))

@@ -51,7 +51,7 @@ LOGGED = {
     "memories.user_id": "given",
     "memories.visibility": "visibility",
     "node_state": "ticket",
-    "orders": "order",
+    "officer_orders": "order",
     "projects": "node_revoked",
     "removal_marks": "marks",
     "scopes.closed_epoch": "fence",

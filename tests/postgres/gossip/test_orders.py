@@ -89,7 +89,7 @@ async def test_steps_reach_a_node_that_was_down(aged):
     (hold,) = (await call(second.node, "list_holds"))["holds"]
     assert (hold["user_id"], hold["placed_on"] is None) == ("cara", False)
     assert "order_unconfirmed" not in await first.problems()
-    assert await first.node.value("SELECT count(user_digest) FROM orders") == 2
+    assert await first.node.value("SELECT count(user_digest) FROM officer_orders") == 2
 
 
 async def test_a_hold_for_all_agents_covers_later_agents_and_members(aged):
@@ -414,7 +414,7 @@ async def test_an_erasure_ends_a_restriction_on_all_nodes(aged):
     await call(first.node, "erase_user", **CARA, project="team")
     for member in (first, second):
         await confirmed(member, 0)
-        assert await member.node.value("SELECT count(user_digest) FROM orders") == 0
+        assert await member.node.value("SELECT count(user_digest) FROM officer_orders") == 0
     await note(second, "She is back")
     assert await readable(second) == {"She is back"}
 
@@ -438,7 +438,7 @@ async def test_what_was_in_force_without_an_order_stays_and_ends_everywhere(aged
     allow(second.node, first.node)  # only so did a part get there without an order
 
     async def has_all() -> bool:
-        return await first.node.value("SELECT count(*) FROM orders") == 6
+        return await first.node.value("SELECT count(*) FROM officer_orders") == 6
 
     await until(has_all, "the orders of both nodes", 30)
     assert await is_held(second, await note(second, "of Cara"))

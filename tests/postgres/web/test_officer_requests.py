@@ -26,7 +26,16 @@ from tests.support.officer_page import (
 )
 from tests.support.services import Edge, edge, served
 from tests.support.user_erasures import ANN, ok, remember, texts
-from tests.support.web_page import SCRIPT, browse, exported, faults, find, needs_browser, save
+from tests.support.web_page import (
+    SCRIPT,
+    browse,
+    click_anew,
+    exported,
+    faults,
+    find,
+    needs_browser,
+    save,
+)
 
 __all__ = ["edge", "served"]
 
@@ -277,7 +286,7 @@ async def test_an_erasure_whose_answer_is_lost_is_not_begun_twice(served: Edge) 
         page.route("**/api/erasures", lose_answer, times=1)
         click(page, "Erase")
         expect(page.get_by_role("alert")).to_contain_text("The erasure may have begun,")
-        click(page, "Erase")
+        click_anew(page.get_by_role("button", name="Erase", exact=True))
         expect(page.get_by_role("region", name="Certificate")).to_be_visible()
 
         register(page, "case\N{NO-BREAK SPACE}7", "contract")

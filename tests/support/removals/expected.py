@@ -89,6 +89,7 @@ class Expected:
 
     entries: list[Entry] = field(default_factory=list)
     restricted_users: set[str] = field(default_factory=set)
+    listed: list[Entry] = field(default_factory=list)  # each has a restriction of its own
 
     def having(self, **fields: object) -> list[Entry]:
         return [
@@ -196,9 +197,12 @@ class Expected:
                 self.recover(summary)
 
     def lift(self, entries: list[Entry]) -> None:
-        """Of several values of one key, only the newest returns."""
+        """What is still listed stays hidden. Of a key's values, only the newest returns."""
+        covered = [each for entry in self.listed for each in self.with_claims(entry)]
         for entry in reversed(entries):
             for each in self.with_claims(entry):
+                if each in covered:
+                    continue
                 if each.is_restricted and each.cause is None and self.is_key_taken(each):
                     each.cause = Cause.CALLER
                 each.is_restricted = False

@@ -305,6 +305,7 @@ class Steps:
         entry = self.pick(each for each in at_home if not each.is_restricted)
         self.say("an officer restricts", entry)
         self.team.operator.api.restrict(entry.ids)
+        self.expected.listed.append(entry)
         self.expected.restrict([entry])
 
     def restrict_user(self) -> None:
@@ -390,6 +391,7 @@ class Steps:
         )
         self.say("an officer lifts the restriction of", entry)
         self.team.operator.api.lift_restriction(entry.ids)
+        self.expected.listed.remove(entry)
         self.expected.lift([entry])
 
     def lift_user_restriction(self) -> None:

@@ -157,6 +157,12 @@ async def test_a_users_page_shows_and_ends_what_holds_or_restricts_her(served: E
             assert trio.from_thread.run(served.post, "/api/erasures/user", erasure).is_client_error
 
         click(page, "Restrict or hold …")
+        expect(page.get_by_text("This ID may mean different people")).to_be_visible()
+        click(page, "Restrict")
+        expect(page.get_by_role("alert")).to_have_text("Choose whose data to restrict.")
+        page.get_by_role("combobox", name="For", exact=True).select_option(
+            "all agents on all nodes"
+        )
         click(page, "Restrict")
         expect(state).to_have_text("This user is under a legal hold. The user is restricted.")
         expect(page.get_by_text("restricted data is hidden")).to_be_visible()

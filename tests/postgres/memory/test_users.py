@@ -245,7 +245,7 @@ async def test_a_client_for_a_user(port: Port) -> None:
         (outcome,) = await ada.remember_batch([MemoryDraft("For Bob", user_id="bob")])
         assert outcome.fault is not None
         with pytest.raises(Refused, match="cannot be called for a user"):
-            await ada.api.list_agents()
+            await ada.api.list_projects()
         with pytest.raises(Refused, match="at most 256 bytes"):
             await client.remember("Lost", user_id="u" * 300)
         for bad in ("", None, 7):

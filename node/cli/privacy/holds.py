@@ -175,15 +175,18 @@ def hold_list(page: Answer) -> None:
     Example:
       mnemesh hold list
     """
+    dates = ["placed", "review"]
+    if any(each["released_at"] for each in page["holds"]):
+        dates.append("released")
     table(
-        ("hold", "covers", "ground", "by", "placed", "review", "released", "unconfirmed"),
+        ("hold", "covers", "ground", "by", *dates, "unconfirmed"),
         [
             (
                 each["hold"],
                 covered_by(each),
                 each["ground"],
                 each["placed_by"],
-                *((each[name] or "-")[:10] for name in ("placed_at", "review_at", "released_at")),
+                *((each[f"{name}_at"] or "-")[:10] for name in dates),
                 unconfirmed_by(each),
             )
             for each in page["holds"]

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, Final
 
+import trio
 from msgspec import UNSET, structs
 
 from erasure import legal_holds, users
@@ -31,7 +32,8 @@ from node.privacy.operations.restrictions import (
     restrict_everywhere,
     restriction_info,
 )
-from node.privacy.operations.users import ExportUserInput, leaves_scope_open, owner_of, surveyed
+from node.privacy.operations.user_places import Places, find_places
+from node.privacy.operations.users import ExportUserInput, coverage_of, owner_of
 from node.privacy.orders import Done
 from storage.errors import Conflict
 from storage.model import Scope
@@ -39,6 +41,9 @@ from storage.rows.privacy import holds, orders
 from storage.rows.privacy.orders import Order
 from storage.rows.privacy.personal_texts import TextFilter
 from storage.user_scope import UserScope, user_digest
+
+ASK_S: Final = 2.0
+"""How long a step with a named scope waits to hear whether any node has the user's id."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -102,6 +107,13 @@ async def _restrictions_of(call: Call, user_id: str) -> list[Order]:
     return await call.services.db.read(orders.select, kind="restriction", user=digest)
 
 
+async def _is_unknown(call: Call, user_id: str, owner: Scope | None, places: Places | None) -> bool:
+    """Whether every node has ruled out data for the id, which may then be mistyped."""
+    with trio.move_on_after(ASK_S):
+        return (places or await find_places(call, user_id, owner)).is_nowhere(owner)
+    return False
+
+
 @operation(Permission.ERASE, Route("POST", "/api/users/restrict"), rate="admin")
 async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction:
     """Hide a user's memories from all agents and peers, and refuse new ones, until it is lifted.
@@ -110,8 +122,8 @@ async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction
     If an officer names no scope, it is the `default` of `locate_user`, or all agents while a member
     may have more than that covers.
     """
-    owner, places = await surveyed(call, given)
-    if places.doubts() and leaves_scope_open(call, given):
+    owner, places = await coverage_of(call, given)
+    if places is not None and places.doubts():
         owner = None
     whose = TextFilter(given.user_id, owner)
     in_force = await call.services.db.read(orders.restricted_users, user_digest(given.user_id))
@@ -122,8 +134,8 @@ async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction
         if each.covered <= {user.owner.id for user in in_force}  # no erasure has ended a part
     ]
     await reach.check_request(call, given.subject_request)
-    is_unknown = places.is_nowhere(owner)
-    request = None if is_unknown else given.subject_request  # the id may be mistyped
+    is_unknown = await _is_unknown(call, given.user_id, owner, places)
+    request = None if is_unknown else given.subject_request
     done = await restrict_everywhere(call, whose, same, request)
     result = await _result(call, whose, [done], restricted=True)
     return structs.replace(result, restriction=done.order.number, found_nothing=is_unknown or UNSET)
@@ -193,14 +205,15 @@ async def hold_user(call: Call, given: HoldUserInput) -> HoldInfo:
     terms = hold_terms(call, given.ground, given.by, given.review_date)
     if given.repeats is not None:
         return await repeat_hold(call, given.repeats)
-    owner, places = await surveyed(call, given)
-    if leaves_scope_open(call, given):
+    owner, places = await coverage_of(call, given)
+    if places is not None:
         owner = None
     if owner is not None:
         await check_known(call, UserScope.of(owner, given.user_id), owner)
     terms = structs.replace(terms, user=user_digest(given.user_id))
     hold = await hold_everywhere(call, owner, terms, user_id=given.user_id)
-    return structs.replace(hold, found_nothing=places.is_nowhere(owner) or UNSET)
+    is_unknown = await _is_unknown(call, given.user_id, owner, places)
+    return structs.replace(hold, found_nothing=is_unknown or UNSET)
 
 
 @operation(READERS, Route("POST", "/api/users/orders"), reads_only=True)

@@ -133,7 +133,7 @@ async def coverage_of(call: Call, given: _AnyInput) -> Coverage:
     if isinstance(given, ExportUserInput | EraseUserInput) and given.all_agents:
         _check_all_agents(call, given)
         return Coverage(None)
-    if leaves_scope_open(call, given):
+    if _leaves_scope_open(call, given):
         places = await find_places(call, given.user_id, None)
         return Coverage(await places.chosen(), places)
     return Coverage(await _named_owner(call, given))
@@ -150,7 +150,7 @@ async def user_of(call: Call, given: UserInput | EraseUserInput) -> UserScope:
     return UserScope.of(owner or _own_agent(call), given.user_id)
 
 
-def leaves_scope_open(call: Call, given: _AnyInput) -> bool:
+def _leaves_scope_open(call: Call, given: _AnyInput) -> bool:
     is_named = given.agent_id is not None or given.project is not None
     return not is_named and call.credential.bound is None and _is_officer_without_agent(call)
 
@@ -185,7 +185,7 @@ def _own_agent(call: Call) -> Scope:
     return Scope(ScopeKind.AGENT, call.agent(call.services.reloader.current.agent.name).id)
 
 
-async def surveyed(call: Call, given: _AnyInput) -> tuple[Scope | None, Places]:
+async def _surveyed(call: Call, given: _AnyInput) -> tuple[Scope | None, Places]:
     """The owner of an input, and what the nodes that it concerns have for the user."""
     owner, places = await coverage_of(call, given)
     return owner, places or await find_places(call, given.user_id, owner)
@@ -215,7 +215,7 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
     `complete` whether no other agent has data for the user either. Nothing is erased if a legal
     hold is on the user anywhere in the scope.
     """
-    owner, places = await surveyed(call, given)
+    owner, places = await _surveyed(call, given)
     if owner is None:
         covered = await _all_scopes(call, given, places)
     else:
@@ -223,7 +223,7 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
     refusal: MnemeshError | None = await _legal_hold(call, covered, places)
     if refusal is not None and not given.dry_run:
         raise refusal
-    for_whole_node = owner is None or leaves_scope_open(call, given)
+    for_whole_node = owner is None or _leaves_scope_open(call, given)
     if owner is None and not (given.dry_run or given.assert_absent):
         await _refuse_waiting(call, given.user_id, covered)
     group = secrets.token_hex(16) if for_whole_node else None
@@ -451,7 +451,7 @@ async def _count_rows(tx: Tx, user: UserScope) -> dict[str, int]:
 )
 async def report_user(call: Call, given: UserInput) -> UserReport:
     """What this node holds for a user, who may read it, and how long it is kept."""
-    owner, places = await surveyed(call, given)
+    owner, places = await _surveyed(call, given)
     user = UserScope.of(owner or _own_agent(call), given.user_id)
     services = call.services
     node = services.local
@@ -477,7 +477,7 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
         unread |= {
             x for x in places.answers if x != node.node_id and not places.has_nothing(x, None)
         }
-    elif node.keys.has_agent(owner.id) and not leaves_scope_open(call, given):
+    elif node.keys.has_agent(owner.id) and not _leaves_scope_open(call, given):
         unread.clear()  # they can have only copies
     return UserReport(
         **structs.asdict(held),

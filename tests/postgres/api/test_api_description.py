@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from gossip.members import CONNECT_MS
+from node.privacy.orders import CONFIRM_S
 from tests.support.memory import ADDRESS
 from tests.support.services import Edge, edge, served, write_config
 
@@ -31,8 +32,8 @@ NETWORKING = ("/api/projects/redeem", "/api/node/gossip")
 """They would dial or listen at generated addresses."""
 MODEL_SWITCH = "/api/model/switch"
 """It would read a generated folder, or restart the node in the middle of the run."""
-TIMEOUT_S = 10 + CONNECT_MS // 1_000
-"""The default, and the wait for a link: the run may admit a member that never comes online."""
+TIMEOUT_S = 10 + CONNECT_MS // 1_000 + CONFIRM_S
+"""The default, and the waits for a link and for a confirmation from a member that never comes."""
 SETTINGS = """
 [checks.positive_data_acceptance]
 expected-statuses = ["2xx", "3xx", "401", "403", "404", "409", "410", "429", "5xx"]

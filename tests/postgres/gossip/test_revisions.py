@@ -163,7 +163,7 @@ async def test_a_withdrawn_memory_leaves_the_holders_and_comes_back_under_its_id
     await equal(a, b, memory.id)
     exported = ExportedMemory(memory.id, epochs=())
     gardener = b.services.agents.resolve("gardener")
-    copies = {0: (exported, (gardener.id, gardener.project_id))}
+    copies = {0: (exported, (gardener.id, gardener.project_id, None))}
     assert await b.context.db.transact(find_copies, b.local, copies) == {}
 
 

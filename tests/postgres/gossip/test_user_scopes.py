@@ -132,7 +132,7 @@ async def test_an_agent_of_another_node_outside_the_project_has_its_name(town: T
     await second.agent("diary", "ships", None)
     await note(second, "diary", "Takes lithium")
     assert b"lithium" in await call(first, "collect_user", **CARA)
-    with pytest.raises(MnemeshError, match=r"user of the agent diary\. Make this call on second"):
+    with pytest.raises(MnemeshError, match=r"of the agent diary, .* Make this call on second"):
         await call(first, "erase_user", **CARA)
     (left,) = (await call(first, "erase_user", project="team", **CARA))["leftovers"]
     assert left["agent"] == "diary"

@@ -58,9 +58,9 @@ async def test_what_is_held_outlasts_an_erasure_until_its_release(
 async def test_a_hold_on_a_user_is_shown_as_such(served: Edge) -> None:
     await run(served, "remember", "Ann likes tea", "--user", "ann")
     placed = await run(served, "hold", "user", "ann", *GROUND)
-    assert "covers  user ann at default" in placed.stdout
+    assert "covers  user ann at all agents" in placed.stdout
     listed = await run(served, "hold", "list")
-    assert re.search(r"1 +user ann at default +gdpr-17-3-e", listed.stdout), listed.stdout
+    assert re.search(r"1 +user ann at all agents +gdpr-17-3-e", listed.stdout), listed.stdout
 
 
 async def test_a_hold_on_an_agent_refuses_its_erasure(edge: Edge) -> None:

@@ -90,7 +90,7 @@ async def test_a_restriction_is_listed_and_ended_by_its_number(served: Edge) -> 
     assert placed["placed_at"][:10] in (await run(served, "restriction", "placed")).stdout
     assert await recalled(served) == []
 
-    assert (await run(served, "restriction", "end", "1")).returncode == 0
+    assert (await run(served, "restriction", "end", "1")).exit_code == 0
     assert await recalled(served) == [ANN]
     assert (await done(served, "restriction", "placed"))["restrictions"] == []
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from functools import partial
 
 from node.index.context import IndexContext
@@ -160,7 +160,7 @@ async def events_page(
     return found[:limit], len(found) > limit
 
 
-async def export(context: IndexContext, agent: AgentProfile) -> AsyncIterator[list[Memory]]:
+async def export(context: IndexContext, agent: AgentProfile) -> AsyncGenerator[list[Memory]]:
     """All visible memories of the agent, oldest first, in pages of up to 500."""
     after: SortKey | None = None
     while True:

@@ -125,9 +125,13 @@ async def _export_lines(call: Call, agent: AgentProfile) -> AsyncGenerator[bytes
         return [row for row in rows if row.agent_id == agent.id]
 
     graphs = await context.db.read(related_rows.graphs_of, viewer)
-    async for lines in export_lines(call.services, reads.export(context, agent), graphs, leaving):
-        call.current(agent.id)  # raises when the credential was revoked meanwhile
-        yield lines
+    async with (
+        aclosing(reads.export(context, agent)) as pages,
+        aclosing(export_lines(call.services, pages, graphs, leaving)) as pieces,
+    ):
+        async for lines in pieces:
+            call.current(agent.id)  # raises when the credential was revoked meanwhile
+            yield lines
 
 
 async def export_lines(
@@ -135,7 +139,7 @@ async def export_lines(
     pages: AsyncIterator[list[Memory]],
     graphs: Sequence[Graph],
     leaving: Leaving,
-) -> AsyncIterator[bytes]:
+) -> AsyncGenerator[bytes]:
     """The lines of an export, some at a time. `leaving` reads memories of `pages` by their ids."""
     db = services.db
     with_graph = {(each.owner.agent_id, each.owner.user_id) for each in graphs}

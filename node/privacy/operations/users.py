@@ -6,7 +6,8 @@ The id is always in the request's body, never in its path, which proxies log.
 from __future__ import annotations
 
 import secrets
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
@@ -527,7 +528,7 @@ async def export_user(call: Call, given: ExportUserInput) -> Reply[ExportLine]:
     ]
     own = set(ids)
 
-    async def pages() -> AsyncIterator[list[Memory]]:
+    async def pages() -> AsyncGenerator[list[Memory]]:
         for start in range(0, len(ids), MAX_IDS):
             yield await db.read(exportable, ids[start : start + MAX_IDS])
 
@@ -536,9 +537,13 @@ async def export_user(call: Call, given: ExportUserInput) -> Reply[ExportLine]:
 
     async def lines() -> AsyncGenerator[bytes]:
         call.set_database_caller()  # another task streams the response
-        async for found in export_lines(call.services, pages(), graphs, leaving):
-            call.authority.check(call.credential)  # raises when it was revoked meanwhile
-            yield found
+        async with (
+            aclosing(pages()) as read,
+            aclosing(export_lines(call.services, read, graphs, leaving)) as pieces,
+        ):
+            async for found in pieces:
+                call.authority.check(call.credential)  # raises when it was revoked meanwhile
+                yield found
 
     return Reply(stream=lines(), media_type=NDJSON)
 

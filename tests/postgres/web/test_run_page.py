@@ -93,7 +93,8 @@ async def test_a_run_has_all_turns_and_the_contexts_of_the_chosen_agent(served: 
 
         page.get_by_role("navigation").get_by_role("link", name="Memories").click()
         page.get_by_role("row", name="There are nine").get_by_role("button").click()
-        page.get_by_role("dialog").get_by_role("link", name=KEY).click()
+        link = page.get_by_role("dialog").get_by_role("link", name=KEY)
+        link.press("Enter")  # a click can miss it, since the dialog grows while its copies load
         expect_entries(page, SCRIPT, "There are nine")
 
     await browse(served, walk)

@@ -77,7 +77,7 @@ class RepairSession:
         self._post = post
         self._enqueue = enqueue
         self._tombstones = TombstonePuller(mesh.tombstone_repair, channel, self._apply_pulled)
-        self._orders = OrderSession(mesh.orders, channel)
+        self._orders = OrderSession(mesh.orders, channel, post)
         self._diffs = DiffPuller(mesh.diff_repair, channel, fetch)
         self._comparisons = ComparisonServer(mesh.replica, mesh.cards, channel)
         self._positions = PositionExchange(mesh.replica, mesh.positions, channel)
@@ -231,9 +231,9 @@ class RepairSession:
         if body is None:
             return
         if message.topic in order_exchange.TOPICS:
-            answer = await self._orders.take(message, body)
-        else:
-            answer = await self._mesh.deletions.take_document(self._channel, message, body)
+            await self._orders.take(message, body)
+            return
+        answer = await self._mesh.deletions.take_document(self._channel, message, body)
         if answer is not None:
             self._post(answer)
 

@@ -3,11 +3,15 @@
 A node that has orders sends its list first on a link, and the other answers with its own. The
 deletions on that link then wait for the missing orders, so that a hold arrives before what it is
 meant to stop. Nodes without orders exchange nothing.
+
+A restriction or an end can change many memories, so a task of its own puts those into effect. The
+link would otherwise fall silent meanwhile, and be closed.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -23,12 +27,17 @@ from gossip.replica import Replica
 from gossip.wire.field_limits import MAX_CHUNK
 from gossip.wire.messages import Deliver, Delivered, DeliveredStatus, Topic
 from storage.errors import MnemeshError
+from storage.identity import order_records
 from storage.identity.order_records import Verdict
+from storage.identity.records import InvalidRecord
 from storage.local_node import Notifier
 
 TOPICS: Final = (Topic.ORDER_PLACED, Topic.ORDER_ENDED, Topic.ORDER_LIST)
 CATCH_UP_S: Final = 10.0
 """How long deletions wait for the peer's list, or for the orders in it."""
+IN_ORDER_S: Final = 0.5
+"""How long the link's later messages wait for that task, so that they rarely overtake a record."""
+MAX_WAITING: Final = 100
 _ANSWER: Final = re.compile(rf"({'|'.join(Verdict)}) (\d{{1,9}})")
 
 
@@ -43,8 +52,13 @@ class OrderExchange:
 
 
 class OrderSession:
-    def __init__(self, shared: OrderExchange, channel: PeerChannel) -> None:
+    def __init__(
+        self, shared: OrderExchange, channel: PeerChannel, post: Callable[[Delivered], object]
+    ) -> None:
         self._shared = shared
+        self._post = post
+        self._record, self._records = trio.open_memory_channel[tuple[Deliver, bytes]](MAX_WAITING)
+        self._unfinished = 0
         self._replica = shared.replica
         self._channel = channel
         self._has_told = False
@@ -59,8 +73,9 @@ class OrderSession:
             await self._tell(known)
 
     async def run(self) -> None:
-        """Send the list as an answer, and again whenever a verdict in it has changed."""
+        """Apply records, and send the list as an answer and whenever a verdict has changed."""
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._work_off_records)
             nursery.start_soon(self._follow_verdicts)
             if not self._has_told:
                 await self._heard.wait()
@@ -83,18 +98,38 @@ class OrderSession:
         with trio.move_on_after(CATCH_UP_S):
             while self._missing:
                 await self._arrived.event.wait()
+        await self._await_records()
         self._missing.clear()
 
-    async def take(self, message: Deliver, body: bytes) -> Delivered | None:
-        """Handle a whole document; returns the answer to a record."""
+    async def take(self, message: Deliver, body: bytes) -> None:
+        """Handle a whole document. A new hold is in effect before the link's next message."""
         if message.topic is Topic.ORDER_LIST:
             await self._compare(body)
-            return None
+        elif _places_hold(body):
+            await self._answer(message, body)
+        else:
+            self._unfinished += 1
+            await self._record.send((message, body))
+            if self._unfinished == 1:
+                with trio.move_on_after(IN_ORDER_S):
+                    await self._await_records()
+
+    async def _work_off_records(self) -> None:
+        async for message, body in self._records:
+            await retry_if_busy(self._answer, message, body)
+            self._unfinished -= 1
+            self._arrived.notify()
+
+    async def _await_records(self) -> None:
+        while self._unfinished:
+            await self._arrived.event.wait()
+
+    async def _answer(self, message: Deliver, body: bytes) -> None:
         status, reason = await self._put_into_effect(body)
         self._missing.discard(message.subject)
         self._arrived.notify()
         nonce = self._channel.peer_nonce
-        return Delivered(message.topic, message.subject, status, reason, nonce)
+        self._post(Delivered(message.topic, message.subject, status, reason, nonce))
 
     async def take_receipt(self, message: Delivered) -> None:
         """Store what the peer has done with a record."""
@@ -144,3 +179,11 @@ class OrderSession:
         self._heard.set()
         self._shared.outbox_due.notify()
         self._shared.answered.notify()
+
+
+def _places_hold(wire: bytes) -> bool:
+    try:
+        record, _ = order_records.parse(wire)
+    except InvalidRecord:  # it is refused with this reason when its turn comes
+        return False
+    return record.header.kind == "hold" and record.terms is not None

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
+import trio
 
 from erasure import legal_holds
 from node.privacy import restriction
@@ -90,6 +91,25 @@ async def test_steps_reach_a_node_that_was_down(aged):
     assert (hold["user_id"], hold["placed_on"] is None) == ("cara", False)
     assert "order_unconfirmed" not in await first.problems()
     assert await first.node.value("SELECT count(user_digest) FROM officer_orders") == 2
+
+
+async def test_a_long_lift_keeps_the_link_open(aged, monkeypatch):
+    first, second = await two(aged)
+    await note(second, "of Cara")
+    await call(first.node, "restrict_user", **CARA)
+    link = first.node.mesh.members.channel(second.node.id)
+    lift = restriction.lift
+
+    async def slow_lift(context, ids, *, actor):
+        if ids:
+            await trio.sleep(5)
+        return await lift(context, ids, actor=actor)
+
+    monkeypatch.setattr(restriction, "lift", slow_lift)
+    await call(first.node, "unrestrict_user", **CARA)
+    await confirmed(first, 0)
+    assert await readable(second) == {"of Cara"}
+    assert not link.closed
 
 
 async def test_a_hold_for_all_agents_covers_later_agents_and_members(aged):

@@ -36,8 +36,8 @@ TOPICS: Final = (Topic.ORDER_PLACED, Topic.ORDER_ENDED, Topic.ORDER_LIST)
 CATCH_UP_S: Final = 10.0
 """How long deletions wait for the peer's list, or for the orders in it."""
 IN_ORDER_S: Final = 0.5
-"""How long the link's later messages wait for that task, so that they rarely overtake a record."""
-MAX_WAITING: Final = 100
+"""How long a link's later messages wait for a queued record, so that they rarely overtake it."""
+MAX_QUEUED: Final = 100
 _ANSWER: Final = re.compile(rf"({'|'.join(Verdict)}) (\d{{1,9}})")
 
 
@@ -57,8 +57,8 @@ class OrderSession:
     ) -> None:
         self._shared = shared
         self._post = post
-        self._record, self._records = trio.open_memory_channel[tuple[Deliver, bytes]](MAX_WAITING)
-        self._unfinished = 0
+        self._queue, self._queued = trio.open_memory_channel[tuple[Deliver, bytes]](MAX_QUEUED)
+        self._unfinished = 0  # the queued records, and the one that is being applied
         self._replica = shared.replica
         self._channel = channel
         self._has_told = False
@@ -75,7 +75,7 @@ class OrderSession:
     async def run(self) -> None:
         """Apply records, and send the list as an answer and whenever a verdict has changed."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._work_off_records)
+            nursery.start_soon(self._apply_queued)
             nursery.start_soon(self._follow_verdicts)
             if not self._has_told:
                 await self._heard.wait()
@@ -98,7 +98,7 @@ class OrderSession:
         with trio.move_on_after(CATCH_UP_S):
             while self._missing:
                 await self._arrived.event.wait()
-        await self._await_records()
+        await self._await_queued()
         self._missing.clear()
 
     async def take(self, message: Deliver, body: bytes) -> None:
@@ -109,18 +109,18 @@ class OrderSession:
             await self._answer(message, body)
         else:
             self._unfinished += 1
-            await self._record.send((message, body))
+            await self._queue.send((message, body))
             if self._unfinished == 1:
                 with trio.move_on_after(IN_ORDER_S):
-                    await self._await_records()
+                    await self._await_queued()
 
-    async def _work_off_records(self) -> None:
-        async for message, body in self._records:
+    async def _apply_queued(self) -> None:
+        async for message, body in self._queued:
             await retry_if_busy(self._answer, message, body)
             self._unfinished -= 1
             self._arrived.notify()
 
-    async def _await_records(self) -> None:
+    async def _await_queued(self) -> None:
         while self._unfinished:
             await self._arrived.event.wait()
 

@@ -62,7 +62,7 @@ async def forgotten_since(
     return {
         index
         for index, draft in enumerate(drafts)
-        if left.has_session or texts[index] in left.texts or (left.filters and is_covered(draft))
+        if left.covers_all or texts[index] in left.texts or (left.filters and is_covered(draft))
     }
 
 

@@ -2,6 +2,8 @@
 
 A forget by filters is a row of `forgotten_texts` too, so that it expires, moves and is erased like
 the others. Its `session_mark` stands for the owner, and its `turn_mark` has the encrypted filters.
+The log of deletions outlasts erasures, so it gets only the owner's mark. A database that has lost
+the forget therefore refuses all of that owner's earlier writes.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ from storage.identity import clock
 from storage.model import AgentProfile, to_ms
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.rows.deletion import removal_marks
 from storage.rows.deletion.removal_marks import MARK_BYTES, QUEUE_PERIOD, OwnerMarks, Removal
 
 SQL = load("queue_marks")
@@ -29,7 +32,7 @@ KEY_LABEL: Final = b"mnemesh/forget/filters/v1"
 class Left(NamedTuple):
     """What removals have left since a write was made."""
 
-    has_session: bool
+    covers_all: bool  # the session was removed, or the filters of a forget are lost
     texts: set[bytes]
     filters: list[Filters]
 
@@ -39,6 +42,7 @@ async def add_filters(tx: Tx, removal: Removal, agent: AgentProfile, filters: Fi
     owner = OwnerMarks.of(removal.keys, agent.name, agent.user_id)
     owner_mark = owner.forgets(all_users=agent.users.all_users)
     sealed = _cipher(owner).encrypt(msgspec.msgpack.encode(filters), None)
+    expiry = removal.now + QUEUE_PERIOD
     await tx.execute(
         SQL.add_filters,
         agent_id=agent.id,
@@ -48,14 +52,15 @@ async def add_filters(tx: Tx, removal: Removal, agent: AgentProfile, filters: Fi
         owner=owner_mark,
         filters=sealed,
         stamp=removal.stamp,
-        expires_at=removal.now + QUEUE_PERIOD,
+        expires_at=expiry,
     )
+    removal_marks.log_only(tx, removal, {owner_mark: owner.until(expiry)})
 
 
 async def left_since(
     tx: Tx, owner: OwnerMarks, at: datetime, *, session: str | None, texts: Sequence[bytes]
 ) -> Left:
-    """Whether the session was removed since `at`, and which texts and filters were forgotten."""
+    """What was removed or forgotten since `at`."""
     (row,) = await tx.fetch(
         SQL.left_since,
         stamp=clock.from_millis(max(to_ms(at), 0)),
@@ -67,7 +72,7 @@ async def left_since(
         msgspec.msgpack.decode(_cipher(owner).decrypt(each, None), type=Filters)
         for each in row["filters"]
     ]
-    return Left(row["has_session"], set(row["texts"]), filters)
+    return Left(row["covers_all"], set(row["texts"]), filters)
 
 
 def _cipher(owner: OwnerMarks) -> AESSIV:

@@ -169,8 +169,7 @@ async def mark_forgotten(tx: Tx, removal: Removal, ids: Sequence[MemoryId]) -> N
     await add(tx, removal, kept)
     # The log of deletions outlasts erasures, so it gets none of these marks of texts. A database
     # that loses this transaction treats the memories as erased instead.
-    if logged:
-        tx.log_deletion("marks", _entry(removal, logged))
+    log_only(tx, removal, logged)
 
 
 async def mark_erased(
@@ -338,6 +337,12 @@ async def add(tx: Tx, removal: Removal, expiries: Mapping[bytes, Kept]) -> None:
     """Store marks, or renew them."""
     if expiries:
         await store(tx, _entry(removal, expiries))
+
+
+def log_only(tx: Tx, removal: Removal, expiries: Mapping[bytes, Kept]) -> None:
+    """Log marks that only a database gets which has lost this transaction."""
+    if expiries:
+        tx.log_deletion("marks", _entry(removal, expiries))
 
 
 async def store(tx: Tx, entry: Mapping[str, Any]) -> None:

@@ -6,8 +6,9 @@ INSERT INTO forgotten_texts (agent_id, project_id, user_id, write_mark, session_
 VALUES (:agent_id, :project_id, :user_id, :identity, :owner, :filters, :stamp, :expires_at);
 
 -- name: left_since
--- Whether a session was removed from a time on, and which texts and filters were forgotten since.
-SELECT EXISTS (SELECT FROM removal_marks WHERE mark = :session::bytea AND stamp >= :stamp::bigint) AS has_session,
+-- Whether a removal from a time on covers all of a write, and which texts and filters were forgotten since.
+SELECT EXISTS (SELECT FROM removal_marks
+               WHERE mark = ANY ((SELECT :owners::bytea[] || :session::bytea)::bytea[]) AND stamp >= :stamp::bigint) AS covers_all,
        ARRAY(SELECT turn_mark FROM forgotten_texts
              WHERE session_mark = :session::bytea AND stamp >= :stamp::bigint AND turn_mark IS NOT NULL
              UNION ALL

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from contextlib import AsyncExitStack
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
+from storage.errors import Tombstoned
 from tests.support.agent_calls import Caller
 from tests.support.rollback_histories import RollbackHistory
 from tests.support.rollbacks import Site, servers, site
@@ -73,6 +75,28 @@ async def test_a_removed_import_stays_out(
         assert (await uma(history).take(lines, to_user=UMA))["refused"] == 2
         assert await uma(history).texts() == set()
         assert (await uma(history).take([NOTE], to_user=UMA, restore=True))["stored"] == 1
+
+
+@pytest.mark.parametrize("way", ["backup", "copy"])
+@pytest.mark.parametrize("is_lost", [True, False])
+async def test_a_forget_by_filters_still_wins_over_a_waiting_write(
+    site: Site, way: str, is_lost: bool
+) -> None:
+    async with AsyncExitStack() as stack:
+        history = await begin(site, stack, way)
+        if is_lost:
+            await history.take(way)
+        waiting = {"captured_at": str(history.edge.services.local.wall() - timedelta(seconds=5))}
+        await uma(history)("forget", filters={"tags": ["health"]})
+        if not is_lost:
+            await history.take(way)
+        await history.take("go_back")
+        with pytest.raises(Tombstoned):
+            await uma(history)("remember", content=SICK, tags=["health"], **waiting)
+        await uma(history).of("vic@example.org")("remember", content=SICK, **waiting)
+        await uma(history)("remember", content="Said afterwards", tags=["health"])
+        if not is_lost:
+            await uma(history)("remember", content="On another subject", **waiting)
 
 
 async def fill_graph(caller: Caller) -> dict[str, Any]:

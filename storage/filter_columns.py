@@ -205,4 +205,5 @@ def conditions_of(filters: Filters) -> list[Condition]:
 
 def needs_records(filters: Filters) -> bool:
     """Whether some filter has no column, so that it must be checked for each candidate."""
-    return bool(filters.metadata or filters.as_of or filters.scope_label is not None)
+    has_label = filters.scope_label is not None
+    return bool(filters.metadata or filters.as_of or filters.has_choices or has_label)

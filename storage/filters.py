@@ -25,6 +25,7 @@ from storage.model import (
     Resident,
     Viewer,
     Visibility,
+    from_ms,
     to_ms,
 )
 
@@ -46,7 +47,8 @@ class Filters:
     """Conditions that must all hold; an empty or missing one matches everything.
 
     `agents`, `projects`, `kinds`, `types` and `who` match any of their values, `tags` must all be
-    present. `since` is inclusive, `until` exclusive, both with a precision of 1 ms. `metadata` are
+    present, and one of `any_tags`. Those that begin with `not_` reject each of their values.
+    `since` is inclusive, `until` exclusive, both with a precision of 1 ms. `metadata` are
     conditions of `storage/metadata.py`.
     """
 
@@ -56,6 +58,11 @@ class Filters:
     types: frozenset[str] = frozenset()  # such as "fact"
     tags: frozenset[str] = frozenset()
     who: frozenset[str] = frozenset()  # speakers
+    any_tags: frozenset[str] = frozenset()
+    not_tags: frozenset[str] = frozenset()
+    not_types: frozenset[str] = frozenset()
+    not_who: frozenset[str] = frozenset()
+    not_agents: frozenset[AgentId] = frozenset()
     since: datetime | None = None
     until: datetime | None = None
     importance_min: float | None = None
@@ -74,7 +81,7 @@ class Filters:
         """The filters with `as_of` as an upper time bound only, whatever was superseded."""
         if self.as_of is None:
             return self
-        end = _from_ms(to_ms(self.as_of) + 1)
+        end = from_ms(to_ms(self.as_of) + 1)
         return replace(self, as_of=None, until=min(self.until or end, end))
 
     @property
@@ -91,6 +98,12 @@ class Filters:
     def has_other_filters(self) -> bool:
         """Whether a condition other than `agents` is set."""
         return self is not NO_FILTERS and self != Filters(agents=self.agents)
+
+    @property
+    def has_choices(self) -> bool:
+        """Whether a filter with "not" or "one of the tags" is set. No column can decide those."""
+        excluded = self.not_tags or self.not_types or self.not_who or self.not_agents
+        return bool(self.any_tags or excluded)
 
     @property
     def is_indexed(self) -> bool:
@@ -118,6 +131,14 @@ def passes(memory: Resident, filters: Filters) -> bool:
         return False
     details = memory.details or NO_DETAILS
     if filters.who and details.who not in filters.who:
+        return False
+    if filters.any_tags and filters.any_tags.isdisjoint(memory.tags):
+        return False
+    if not filters.not_tags.isdisjoint(memory.tags):
+        return False
+    if memory.type in filters.not_types or details.who in filters.not_who:
+        return False
+    if memory.agent_id in filters.not_agents:
         return False
     if filters.since is not None and memory.created_ms < _ceil_ms(filters.since):
         return False
@@ -173,8 +194,9 @@ def in_repository(memory: Resident, repository: str, *, unassigned: bool = False
 
 def _was_true(memory: Resident, at_ms: int) -> bool:
     """The SQL function `true_at`."""
-    ended_ms = (memory.details or NO_DETAILS).superseded_ms
-    return memory.created_ms <= at_ms and (ended_ms is None or ended_ms > at_ms)
+    details = memory.details or NO_DETAILS
+    began_ms = max(memory.created_ms, details.held_ms or memory.created_ms)
+    return began_ms <= at_ms and (details.superseded_ms is None or details.superseded_ms > at_ms)
 
 
 def arguments(filters: Filters) -> dict[str, Any]:
@@ -185,7 +207,7 @@ def arguments(filters: Filters) -> dict[str, Any]:
         if isinstance(value, frozenset):
             value = sorted(value) or None
         elif isinstance(value, datetime):  # rounded as in `passes`
-            value = _from_ms(to_ms(value) if name == "as_of" else _ceil_ms(value))
+            value = from_ms(to_ms(value) if name == "as_of" else _ceil_ms(value))
         values[f"filter_{name}"] = value
     return values
 
@@ -193,10 +215,6 @@ def arguments(filters: Filters) -> dict[str, Any]:
 def _ceil_ms(moment: datetime) -> int:
     """Milliseconds since 1970, rounded up, since a row's time is compared without its fraction."""
     return -((EPOCH - moment) // timedelta(milliseconds=1))
-
-
-def _from_ms(milliseconds: int) -> datetime:
-    return EPOCH + timedelta(milliseconds=milliseconds)
 
 
 def visible(memory: Resident, viewer: Viewer, now_ms: int, *, superseded: bool = False) -> bool:

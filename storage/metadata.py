@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from functools import lru_cache
 from typing import Any, Final, TypeGuard
@@ -30,7 +30,9 @@ ORDERS: Final[Mapping[str, frozenset[int]]] = {
     "$lte": frozenset((-1, 0)),
 }
 """For each ordering operator, the signs of (value - operand) that satisfy it."""
-COMPARISONS: Final = frozenset(("$eq", "$ne", *ORDERS))
+COMPARISONS: Final = ("$eq", "$ne", *ORDERS)
+CHOICES: Final = ("$in", "$nin")
+"""The operators that take a list of values. Filters of items do not have them."""
 _PLAIN: Final = frozenset((int, float, bool, type(None)))
 """Types with nothing to check; a request can have a million such values."""
 _SCALAR: Final = (str, int, Decimal)
@@ -98,7 +100,7 @@ def conditions_text(wanted: Mapping[str, Any], field: str = "metadata") -> str:
             triples.append((key, "$eq", value))
             continue
         for comparison, operand in value.items():
-            check_comparison(comparison, operand, field)
+            check_comparison(comparison, operand, field, (*COMPARISONS, *CHOICES))
             triples.append((key, comparison, operand))
     if len(triples) > MAX_CONDITIONS:
         raise InvalidInput(f"{field} has more than {MAX_CONDITIONS} conditions")
@@ -115,10 +117,15 @@ def has_comparisons(value: object) -> TypeGuard[Mapping[str, Any]]:
     return isinstance(value, Mapping) and any(name.startswith("$") for name in value)
 
 
-def check_comparison(comparison: str, operand: object, field: str) -> None:
+def check_comparison(
+    comparison: str, operand: object, field: str, known: Sequence[str] = COMPARISONS
+) -> None:
     """Raises InvalidInput for an unknown comparison, or an operand that has no order."""
-    if comparison not in COMPARISONS:
-        raise InvalidInput(f"{field} has an unknown comparison")
+    if comparison not in known:
+        names = ", ".join(known)
+        raise InvalidInput(f"{field} has an unknown comparison; the known ones are {names}")
+    if comparison in CHOICES and not isinstance(operand, list | tuple):
+        raise InvalidInput(f"{field} needs a list after {comparison}")
     if comparison in ORDERS and (
         isinstance(operand, bool) or not isinstance(operand, int | float | str)
     ):
@@ -179,6 +186,8 @@ def _load(text: str) -> Any:
 
 
 def _holds(found: Any, comparison: str, wanted: Any) -> bool:
+    if comparison in CHOICES:
+        return any(_are_equal(found, each) for each in wanted) is (comparison == "$in")
     if comparison not in ORDERS:
         return _are_equal(found, wanted) is (comparison == "$eq")
     if isinstance(found, bool) or isinstance(found, str) is not isinstance(wanted, str):

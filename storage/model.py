@@ -44,6 +44,8 @@ ID_FORM: Final = "[0-9a-fA-F]{32}|[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-
 _ID: Final = re.compile(ID_FORM)
 ITEM: Final = "store-item"
 """The source type of items. The index `memories_items` and the queries of items name it, too."""
+PAST: Final = "past:"
+"""Begins the source id of an earlier wording of a file's section, which never becomes current."""
 UNINDEXED: Final = "unindexed "
 """The searched text of a shared item that has none, since only a memory with a vector travels.
 
@@ -167,7 +169,7 @@ class Memory:
     source_id: str | None = None  # id in the system that it came from
     idempotency_key: str | None = None
     seen_count: int = 1  # how often it was stored
-    superseded_by: MemoryId | None = None  # the memory that replaced it
+    superseded_by: MemoryId | None = None  # what replaced it; its own id if nothing did
     expires_at: datetime | None = None
     deleted_at: datetime | None = None
     announced_at: datetime | None = None  # when its first diff was made for peers
@@ -182,7 +184,25 @@ class Memory:
     restated_at: datetime | None = None  # when its text was last stored again without a time
     user_id: UserId | None = None  # the end user that it belongs to; None: it is general
     corrects: tuple[MemoryId, ...] = ()  # the memories that it replaces, colleagues' first
-    corrected: bool = False  # it is superseded but stays shared, as when a colleague replaced it
+    corrected: bool = False  # this node has derived its mark, as from a colleague's correction
+    held_from: datetime | None = None  # when its wording came to its place, if after `created_at`
+    stated_in: MemoryId | None = None  # for a claim, the text that it quotes
+    stated_as: str | None = None  # with `stated_in`, the key of the claim
+
+    @property
+    def began_at(self) -> datetime:
+        """The first time at which it was true."""
+        return max(self.created_at, self.held_from or self.created_at)
+
+    @property
+    def successor(self) -> MemoryId | None:
+        """The memory that replaced it; None if it is current, or was removed from its file."""
+        return None if self.superseded_by == self.id else self.superseded_by
+
+    @property
+    def is_ended(self) -> bool:
+        """Whether its home has superseded it, which is part of the version that peers get."""
+        return self.superseded_by is not None and not self.corrected
 
     @property
     def stated_at(self) -> datetime:
@@ -217,7 +237,6 @@ class Memory:
             self.announced_at is not None
             and self.visibility is Visibility.GLOBAL
             and self.deleted_at is None
-            and (self.superseded_by is None or self.corrected)
         )
 
 
@@ -239,6 +258,7 @@ class Details(msgspec.Struct, frozen=True, gc=False, array_like=True):
     user_id: UserId | None = None
     terms: bytes | None = None  # of a user's resident; see `storage/words/user_words.py`
     is_successor: bool = False  # it replaces other memories
+    held_ms: int | None = None
 
     @classmethod
     def of(cls, memory: Memory) -> Details | None:
@@ -260,6 +280,7 @@ class Details(msgspec.Struct, frozen=True, gc=False, array_like=True):
             to_ms(memory.restated_at) if memory.restated_at else None,
             memory.user_id,
             is_successor=bool(memory.corrects),
+            held_ms=to_ms(memory.held_from) if memory.held_from else None,
         )
         return None if found == NO_DETAILS else found
 
@@ -485,6 +506,11 @@ def _minute_text(minutes: int) -> str:
 def to_ms(moment: datetime) -> int:
     """Milliseconds since 1970, rounded down."""
     return (moment - EPOCH) // _MILLISECOND
+
+
+def from_ms(milliseconds: int) -> datetime:
+    """The reverse of `to_ms`."""
+    return EPOCH + timedelta(milliseconds=milliseconds)
 
 
 def version_text(stamp: Hlc) -> str:

@@ -38,6 +38,8 @@ def as_tuple(given: str | Iterable[str], name: str) -> tuple[str, ...]:
     """One string or several, as a tuple."""
     if isinstance(given, str):
         return (given,)
+    if isinstance(given, Mapping):
+        raise wrong_type(name, "a string or a list of strings", given)
     return tuple(_iterate(given, name, "a string or a list of strings"))
 
 

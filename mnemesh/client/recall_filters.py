@@ -44,7 +44,8 @@ def filters(
 ) -> RecallFilters:
     """Conditions for the hits of a recall; all must hold. See RecallFilters for their meaning.
 
-    `agent`, `project`, `kind`, `type`, `tags` and `who` take a text or several, `metadata` an
+    `agent`, `project`, `kind`, `type`, `tags` and `who` take a text or several, and so do
+    `any_tags`, `not_tags`, `not_type`, `not_who` and `not_agent`. `metadata` takes an
     object such as `{"status": "open", "year": {"$gte": 2024}}`. A date, or a time without a zone,
     is local, or in the zone of the call's `now`. Raises InvalidArgument for an unknown filter.
     """
@@ -57,9 +58,10 @@ def filters(
     if importance_min is not None:
         check_number(importance_min, "importance_min")
     given = {name: value for name, value in lists.items() if value is not None}
-    named: dict[str, Any] = {
-        name: as_tuple(given.pop(name), name) for name in _LISTS if name in given
-    }
+    named: dict[str, Any] = {}
+    for name in _LISTS:
+        if name in given and not isinstance(given[name], Mapping):  # the node reads operators
+            named[name] = as_tuple(given.pop(name), name)
     for name, moment in (("since", since), ("until", until), ("as_of", as_of)):
         if moment is None:
             continue

@@ -81,7 +81,7 @@ class RecallFilters(Value, frozen=True):
     source_type: str | None = None  # as in the draft
     source_id: str | None = None  # as in the draft
     sequence: str | None = None  # as in the draft
-    metadata: str | None = None  # values, or `$eq $ne $gt $gte $lt $lte`, by key; JSON text
+    metadata: str | None = None  # values, or comparisons such as `$gte`, by key; JSON text
     as_of_ms: int | None = None  # true at that time, even if superseded later
     # filters without a field above, and times without a zone, by their names in the HTTP API
     others: tuple[tuple[str, Any], ...] = ()

@@ -21,6 +21,10 @@ FILTERS: Final = {
     "type": Filter("texts", "Of one of these types, such as fact.", is_own=True),
     "tags": Filter("texts", "With all of these tags.", is_own=True),
     "who": Filter("texts", "Said by one of these people or agents.", is_own=True),
+    "any_tags": Filter("texts", "With at least one of these tags.", is_own=True),
+    "not_tags": Filter("texts", "With none of these tags.", is_own=True),
+    "not_type": Filter("texts", "Of none of these types.", is_own=True),
+    "not_who": Filter("texts", "Said by none of these people or agents.", is_own=True),
     "since": Filter("time", "Created at or after this time.", is_own=True),
     "until": Filter("time", "Created before this time.", is_own=True),
     "importance_min": Filter(
@@ -41,11 +45,12 @@ FILTERS: Final = {
     ),
     "metadata": Filter(
         "object",
-        "With this metadata: values, or comparisons with $eq, $ne, $gt, $gte, $lt or "
-        '$lte, as in {"year": {"$gte": 2024}}.',
+        "With this metadata: values, or comparisons with $eq, $ne, $gt, $gte, $lt, $lte, "
+        '$in or $nin, as in {"year": {"$gte": 2024}}.',
         is_own=True,
     ),
     "agent": Filter("texts", "Written by one of these agents.", is_own=False),
+    "not_agent": Filter("texts", "Written by none of these agents.", is_own=False),
     "kind": Filter(
         "texts",
         "Only cells (memories as stored), or only summaries of clusters: l1, l2 and "

@@ -2548,6 +2548,10 @@ class Operations:
         type: Sequence[str] | None = None,
         tags: Sequence[str] | None = None,
         who: Sequence[str] | None = None,
+        any_tags: Sequence[str] | None = None,
+        not_tags: Sequence[str] | None = None,
+        not_type: Sequence[str] | None = None,
+        not_who: Sequence[str] | None = None,
         since: datetime | date | str | None = None,
         until: datetime | date | str | None = None,
         importance_min: float | None = None,
@@ -2559,6 +2563,7 @@ class Operations:
         sequence: str | None = None,
         metadata: Mapping[str, Any] | None = None,
         agent: Sequence[str] | None = None,
+        not_agent: Sequence[str] | None = None,
         kind: Sequence[Literal["beacon", "cell", "l1", "l2"]] | None = None,
         as_of: datetime | date | str | None = None,
         agent_id: str | None = None,
@@ -2578,6 +2583,10 @@ class Operations:
         `type`: Of one of these types, such as fact.
         `tags`: With all of these tags.
         `who`: Said by one of these people or agents.
+        `any_tags`: With at least one of these tags.
+        `not_tags`: With none of these tags.
+        `not_type`: Of none of these types.
+        `not_who`: Said by none of these people or agents.
         `since`: Created at or after this time.
         `until`: Created before this time.
         `importance_min`: With at least this importance.
@@ -2587,9 +2596,10 @@ class Operations:
         `source_type`: From this type of source, such as file or turn.
         `source_id`: From this source, such as a file.
         `sequence`: Part of this conversation or file; `list` shows it in order.
-        `metadata`: With this metadata: values, or comparisons with $eq, $ne, $gt, $gte, $lt or
-        $lte, as in {"year": {"$gte": 2024}}.
+        `metadata`: With this metadata: values, or comparisons with $eq, $ne, $gt, $gte, $lt, $lte,
+        $in or $nin, as in {"year": {"$gte": 2024}}.
         `agent`: Written by one of these agents.
+        `not_agent`: Written by none of these agents.
         `kind`: Only cells (memories as stored), or only summaries of clusters: l1, l2 and beacons.
         `list` shows no summaries.
         `as_of`: True at this time, even if it was superseded later.
@@ -2604,6 +2614,10 @@ class Operations:
                 "type": type,
                 "tags": tags,
                 "who": who,
+                "any_tags": any_tags,
+                "not_tags": not_tags,
+                "not_type": not_type,
+                "not_who": not_who,
                 "since": since,
                 "until": until,
                 "importance_min": importance_min,
@@ -2615,6 +2629,7 @@ class Operations:
                 "sequence": sequence,
                 "metadata": metadata,
                 "agent": agent,
+                "not_agent": not_agent,
                 "kind": kind,
                 "as_of": as_of,
                 "agent_id": agent_id,
@@ -3247,6 +3262,10 @@ class Operations:
         type: Sequence[str] | None = None,
         tags: Sequence[str] | None = None,
         who: Sequence[str] | None = None,
+        any_tags: Sequence[str] | None = None,
+        not_tags: Sequence[str] | None = None,
+        not_type: Sequence[str] | None = None,
+        not_who: Sequence[str] | None = None,
         since: datetime | date | str | None = None,
         until: datetime | date | str | None = None,
         importance_min: float | None = None,
@@ -3273,6 +3292,10 @@ class Operations:
         `type`: Of one of these types, such as fact.
         `tags`: With all of these tags.
         `who`: Said by one of these people or agents.
+        `any_tags`: With at least one of these tags.
+        `not_tags`: With none of these tags.
+        `not_type`: Of none of these types.
+        `not_who`: Said by none of these people or agents.
         `since`: Created at or after this time.
         `until`: Created before this time.
         `importance_min`: With at least this importance.
@@ -3282,8 +3305,8 @@ class Operations:
         `source_type`: From this type of source, such as file or turn.
         `source_id`: From this source, such as a file.
         `sequence`: Part of this conversation or file; `list` shows it in order.
-        `metadata`: With this metadata: values, or comparisons with $eq, $ne, $gt, $gte, $lt or
-        $lte, as in {"year": {"$gte": 2024}}.
+        `metadata`: With this metadata: values, or comparisons with $eq, $ne, $gt, $gte, $lt, $lte,
+        $in or $nin, as in {"year": {"$gte": 2024}}.
         Defaults: `include_general=True`, `dimensions=2`, `limit=5000`.
         HTTP: `GET /api/embeddings/projection`. Access: recall.
         """
@@ -3295,6 +3318,10 @@ class Operations:
                 "type": type,
                 "tags": tags,
                 "who": who,
+                "any_tags": any_tags,
+                "not_tags": not_tags,
+                "not_type": not_type,
+                "not_who": not_who,
                 "since": since,
                 "until": until,
                 "importance_min": importance_min,
@@ -4396,6 +4423,10 @@ class Operations:
         type: Sequence[str] | None = None,
         tags: Sequence[str] | None = None,
         who: Sequence[str] | None = None,
+        any_tags: Sequence[str] | None = None,
+        not_tags: Sequence[str] | None = None,
+        not_type: Sequence[str] | None = None,
+        not_who: Sequence[str] | None = None,
         since: datetime | date | str | None = None,
         until: datetime | date | str | None = None,
         importance_min: float | None = None,
@@ -4407,6 +4438,7 @@ class Operations:
         sequence: str | None = None,
         metadata: Mapping[str, Any] | None = None,
         agent: Sequence[str] | None = None,
+        not_agent: Sequence[str] | None = None,
         kind: Sequence[Literal["beacon", "cell", "l1", "l2"]] | None = None,
         as_of: datetime | date | str | None = None,
         agent_id: str | None = None,
@@ -4430,6 +4462,10 @@ class Operations:
         `type`: Of one of these types, such as fact.
         `tags`: With all of these tags.
         `who`: Said by one of these people or agents.
+        `any_tags`: With at least one of these tags.
+        `not_tags`: With none of these tags.
+        `not_type`: Of none of these types.
+        `not_who`: Said by none of these people or agents.
         `since`: Created at or after this time.
         `until`: Created before this time.
         `importance_min`: With at least this importance.
@@ -4439,9 +4475,10 @@ class Operations:
         `source_type`: From this type of source, such as file or turn.
         `source_id`: From this source, such as a file.
         `sequence`: Part of this conversation or file; `list` shows it in order.
-        `metadata`: With this metadata: values, or comparisons with $eq, $ne, $gt, $gte, $lt or
-        $lte, as in {"year": {"$gte": 2024}}.
+        `metadata`: With this metadata: values, or comparisons with $eq, $ne, $gt, $gte, $lt, $lte,
+        $in or $nin, as in {"year": {"$gte": 2024}}.
         `agent`: Written by one of these agents.
+        `not_agent`: Written by none of these agents.
         `kind`: Only cells (memories as stored), or only summaries of clusters: l1, l2 and beacons.
         `list` shows no summaries.
         `as_of`: True at this time, even if it was superseded later.
@@ -4456,6 +4493,10 @@ class Operations:
                 "type": type,
                 "tags": tags,
                 "who": who,
+                "any_tags": any_tags,
+                "not_tags": not_tags,
+                "not_type": not_type,
+                "not_who": not_who,
                 "since": since,
                 "until": until,
                 "importance_min": importance_min,
@@ -4467,6 +4508,7 @@ class Operations:
                 "sequence": sequence,
                 "metadata": metadata,
                 "agent": agent,
+                "not_agent": not_agent,
                 "kind": kind,
                 "as_of": as_of,
                 "q": q,

@@ -1442,6 +1442,10 @@ class HitFilters(TypedDict, total=False):
     type: Sequence[str]
     tags: Sequence[str]
     who: Sequence[str]
+    any_tags: Sequence[str]
+    not_tags: Sequence[str]
+    not_type: Sequence[str]
+    not_who: Sequence[str]
     since: datetime | date | str
     until: datetime | date | str
     importance_min: float
@@ -1453,6 +1457,7 @@ class HitFilters(TypedDict, total=False):
     sequence: str
     metadata: Mapping[str, Any]
     agent: Sequence[str]
+    not_agent: Sequence[str]
     kind: Sequence[Literal["beacon", "cell", "l1", "l2"]]
     as_of: datetime | date | str
 
@@ -2483,6 +2488,10 @@ class OwnFilters(TypedDict, total=False):
     type: Sequence[str]
     tags: Sequence[str]
     who: Sequence[str]
+    any_tags: Sequence[str]
+    not_tags: Sequence[str]
+    not_type: Sequence[str]
+    not_who: Sequence[str]
     since: datetime | date | str
     until: datetime | date | str
     importance_min: float

@@ -337,15 +337,25 @@ class AgentDirectory:
             each.project_id is None and each.id != agent.id for each in self.authors()
         )
 
+    def groups(self) -> list[frozenset[AgentId]]:
+        """Whom the agents with the read policy `group` can read, which other nodes change too."""
+        return [self._group_of(each) for each in self.all() if each.read_policy is ReadPolicy.GROUP]
+
+    def _group_of(self, agent: AgentProfile) -> frozenset[AgentId]:
+        """The agents with its `policy_group`, on this node and on the members of its project."""
+        if agent.policy_group is None:
+            return frozenset()
+        groups: dict[AgentId, str | None] = {}
+        if project := self._access.current.projects.get(agent.project_id or b""):
+            groups = {card.agent_id: card.policy_group for card in project.cards.values()}
+        groups |= {other.id: other.policy_group for other in self.authors()}
+        return frozenset(other for other, group in groups.items() if group == agent.policy_group)
+
     def viewer(self, agent: AgentProfile) -> Viewer:
         """The read permissions of an agent."""
         group: frozenset[AgentId] = frozenset()
         if agent.read_policy is ReadPolicy.GROUP:
-            group = frozenset(
-                other.id
-                for other in self.authors()
-                if other.policy_group == agent.policy_group and other.policy_group is not None
-            )
+            group = self._group_of(agent)
         return Viewer(
             agent.id,
             agent.read_policy,

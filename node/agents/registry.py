@@ -288,7 +288,7 @@ class AgentRegistry:
         group = self._node.scopes.name_handle("group", agent.policy_group or "")
         tx.log_deletion("agent", (agent.id, (agent.read_policy.value, group, agent.project_id)))
         if agent.project_id is not None:
-            await self._issue_card(tx, agent.id, agent.project_id)
+            await self._issue_card(tx, agent, agent.project_id)
         if vector is not None or not agent.description:
             await self._delete_description(tx, agent.id)
         if vector is None:
@@ -352,10 +352,11 @@ class AgentRegistry:
                 scope = Scope(ScopeKind.AGENT, agent_id)
                 await self._node.scopes.save_name(tx, scope, agent.name)
 
-    async def _issue_card(self, tx: Tx, agent_id: AgentId, project_id: ProjectId) -> None:
-        if await registry.card(tx, agent_id, project_id) is None and not await agent_cards.issue(
-            tx, self._node, agent_id, project_id
-        ):
+    async def _issue_card(self, tx: Tx, agent: AgentProfile, project_id: ProjectId) -> None:
+        card = await registry.card(tx, agent.id, project_id)
+        if card is not None and card.policy_group == agent.policy_group:
+            return
+        if not await agent_cards.issue(tx, self._node, agent.id, project_id):
             raise Conflict(f"a project can have at most {registry.MAX_CARDS:,} agents per node")
 
     async def _remove(self, tx: Tx, agent: AgentProfile) -> None:

@@ -36,7 +36,7 @@ from node.validation import expected, field_error, one_of, printable_name, valid
 from storage.content import UNPRINTABLE
 from storage.errors import InvalidInput
 from storage.identity.records import MAX_TAGS
-from storage.metadata import COMPARISONS, conditions_text, metadata_text
+from storage.metadata import CHOICES, COMPARISONS, conditions_text, metadata_text
 from storage.model import ID_FORM, LAST_POSITION, Hlc, MemoryId, Visibility, parse_id
 from storage.users import MAX_USER_BYTES, user_id_problem
 
@@ -424,10 +424,11 @@ Metadata: TypeAlias = Annotated[
 """A JSON object, as its text; see `storage/metadata.py`, which allows deeper nesting than the
 schema describes."""
 _OPERAND: Final = {"type": ["string", "number"], "pattern": "^[^\x00]*$"}
+_OPERANDS: Final = {"type": "array", "items": _OPERAND}
 _CONDITION: Final = {
     "type": ["string", "number", "boolean", "null", "object"],
     "pattern": "^[^\x00]*$",
-    "properties": dict.fromkeys(sorted(COMPARISONS), _OPERAND),
+    "properties": dict.fromkeys(sorted(COMPARISONS), _OPERAND) | dict.fromkeys(CHOICES, _OPERANDS),
     "additionalProperties": False,
 }
 FilterObject: TypeAlias = Annotated[

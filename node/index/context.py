@@ -38,4 +38,4 @@ class IndexContext:
     agents: AgentDirectory
     access: LiveAccess
     graph_owners: set[AgentId]
-    """Agents that have, or had, a knowledge graph."""
+    """Agents that have, or had, a knowledge graph; those of other nodes once a claim has come."""

@@ -44,6 +44,12 @@ class Predecessor(NamedTuple):
         return cls(memory.id, memory.agent_id == agent_id, memory.corrects, role)
 
 
+class _RemoteHit(NamedTuple):
+    author: AgentId
+    project_id: ProjectId | None
+    predecessor: Predecessor
+
+
 class CorrectionIndex:
     """Collects the memories whose mark may have to change; `corrections.settle` changes it."""
 
@@ -57,9 +63,7 @@ class CorrectionIndex:
         self._claims: dict[MemoryId, tuple[MemoryId, ...]] = {}
         self._recent: dict[MemoryId, tuple[MemoryId, ...]] = {}
         self._named: set[MemoryId] = set()
-        self._remote: FIFOCache[MemoryId, tuple[ProjectId | None, Predecessor]] = FIFOCache(
-            MAX_REMOTE
-        )
+        self._remote: FIFOCache[MemoryId, _RemoteHit] = FIFOCache(MAX_REMOTE)
 
     def may_name(self, ids: Iterable[MemoryId]) -> bool:
         """Whether a stored correction may name any of these memories."""
@@ -112,14 +116,20 @@ class CorrectionIndex:
     def found_remotely(
         self,
         memory_id: MemoryId,
+        author: AgentId,
         project_id: ProjectId | None,
         corrects: tuple[MemoryId, ...],
         role: Role = NO_ROLE,
     ) -> None:
         """Note a general memory that another node returned to a recall."""
-        self._remote[memory_id] = project_id, Predecessor(memory_id, False, corrects, role)
+        predecessor = Predecessor(memory_id, False, corrects, role)
+        self._remote[memory_id] = _RemoteHit(author, project_id, predecessor)
 
-    def remote(self, memory_id: MemoryId, project_id: ProjectId) -> Predecessor | None:
-        """A recent remote hit in this project; None if there was no such hit."""
-        project, found = self._remote.get(memory_id, (None, None))
-        return found if project == project_id else None
+    def remote(
+        self, memory_id: MemoryId, project_id: ProjectId, authors: Collection[AgentId] | None = None
+    ) -> Predecessor | None:
+        """A recent remote hit in this project, by one of `authors` unless that is None."""
+        hit = self._remote.get(memory_id)
+        if hit is None or hit.project_id != project_id:
+            return None
+        return hit.predecessor if authors is None or hit.author in authors else None

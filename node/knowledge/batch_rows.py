@@ -15,7 +15,6 @@ from typing import Final
 
 from node.knowledge.payload import Payload
 from node.memory.context import WriteContext
-from node.memory.soft_delete import supersede_rows
 from node.memory.superseding import marks
 from node.memory.superseding.replacement import make_reversible, replace_claims
 from node.memory.writing.writer import insert_rows
@@ -259,7 +258,7 @@ class BatchRows:
             for row in [each for each in rows if each.id in with_dependents]:
                 mark = Mark(successors[row.id], self.context.now())
                 await marks.pass_on(tx, self.context, row, mark, actor)
-            await supersede_rows(tx, self.context.node, rows, successors, actor=actor)
+            await marks.supersede_rows(tx, self.context, rows, successors, actor=actor)
             await make_reversible(tx, successors)
         await entity_links.put(tx, graph, new.links.values())
 

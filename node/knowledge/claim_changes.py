@@ -553,10 +553,10 @@ async def _store(
     importance = confidence if given.importance is None else given.importance
     holds_from, holds_until = _period_of(given)
     tags = (CLAIM, "attribute", *claims.period_tags(holds_from, holds_until))
-    new = await change.store_statement(
-        filled.labels, type=CLAIM, tags=tags, importance=importance, created_at=at
-    )
     slot = filled.slot
+    new = await change.store_statement(
+        filled.labels, slot.claim_key, type=CLAIM, tags=tags, importance=importance, created_at=at
+    )
     await change.rows.add_claim(
         Claim(
             id=new,

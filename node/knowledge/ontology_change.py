@@ -284,7 +284,9 @@ class OntologyChange:
         """
         return replace(row, archived_at=self.now, archived_by=self.actor, archive_reason=reason)
 
-    async def store_statement(self, labels: Labels, **fields: Any) -> MemoryId:
+    async def store_statement(
+        self, labels: Labels, claim_key: str | None = None, **fields: Any
+    ) -> MemoryId:
         """Store the payload's text as a memory with these fields of `Draft`; returns its id."""
         assert self.statement is not None
         sources = [] if self.source is None else [self.source, *self.other_sources]
@@ -295,6 +297,8 @@ class OntologyChange:
             origin["expires_at"] = min(
                 (x.expires_at for x in sources if x.expires_at), default=None
             )
+        if sources and claim_key is not None:
+            origin |= {"stated_in": sources[0].id, "stated_as": claim_key}
         draft = replace(self.statement.draft, **origin | fields)
         draft = replace(draft, scope_label=labels.scope_label, metadata=labels.metadata)
         if self.source is not None and draft.type != SUMMARY:

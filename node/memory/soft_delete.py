@@ -1,20 +1,19 @@
-"""Hides rows from reads, inside a transaction: soft-deleted, expired or superseded memories.
+"""Hides rows from reads, inside a transaction: soft-deleted or expired memories.
 
 Peers get a withdrawal message and delete their copies. A restored memory keeps its id.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from datetime import datetime
 from typing import Final
 
 from gossip.drivers.copies import revision
 from node.memory.derivations import Derivations
 from storage.local_node import LocalNode
 from storage.memory_changes import Cause
-from storage.model import Hlc, Memory, MemoryId, id_text
+from storage.model import Hlc, Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.memory import history, memories
 from storage.rows.privacy import restrictions
@@ -99,29 +98,6 @@ async def expire_rows(
         tx, node, derivations, own, Cause.EXPIRY, actor=actor, reason="expired"
     )
     return deleted + await _soft_delete(tx, node, others, Cause.EXPIRY, actor, "expired")
-
-
-async def supersede_rows(
-    tx: Tx,
-    node: LocalNode,
-    rows: Sequence[Memory],
-    successors: Mapping[MemoryId, MemoryId],
-    *,
-    actor: str,
-    at: datetime | None = None,
-) -> None:
-    """Mark live rows of this node, locked by this transaction, as superseded by `successors`.
-
-    `at` is as in `memories.supersede`. Raises NotHome as `soft_delete_rows`.
-    """
-    now = node.wall()
-    version = node.clock.now()
-    shared = [replace(row, hlc=version) for row in rows if row.is_shared]
-    await memories.supersede(tx, successors, now, actor, version, at)
-    for row in rows:
-        changed = {"superseded_by": id_text(successors[row.id])}
-        await history.record(tx, row, "updated", now=now, changed_by=actor, metadata=changed)
-    await revision.withdraw(tx, node, shared)
 
 
 async def _soft_delete(

@@ -261,9 +261,14 @@ class _Parts:
         )
         self.cold = ColdTier(index, db, node, self.metrics.hot, self.residency)
         followers = Followers(lambda: self.writing, lambda: self.mesh)
-        self.publisher = Publisher(
-            db, partial(self.residency.follow, db, self.cold), followers.in_order()
-        )
+        self.graph_owners: set[AgentId] = set()
+        self.publisher = Publisher(db, self._follow_in_index, followers.in_order())
+
+    async def _follow_in_index(self, changes: MemoryChanges) -> None:
+        """The claims of another node's agent can make its texts outdated here too."""
+        copies = (each.memory for each in changes.received)
+        self.graph_owners.update(copy.agent_id for copy in copies if copy.stated_in is not None)
+        await self.residency.follow(self.db, self.cold, changes)
 
     @cached_property
     def snapshots(self) -> Snapshots:
@@ -428,7 +433,7 @@ class _Parts:
             embedder=self.embedder,
             agents=self.agents,
             access=self.access,
-            graph_owners=set(),
+            graph_owners=self.graph_owners,
         )
 
     @cached_property

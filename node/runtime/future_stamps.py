@@ -83,7 +83,7 @@ async def _restamp_page(tx: Tx, context: WriteContext, latest: Hlc, ahead: timed
             continue
         if row.is_shared and row.id in vectors:
             diff = announcement(context, row, vectors[row.id], "revise", now)
-            await revision.announce(tx, node, diff)
+            await revision.announce(tx, node, [diff])
         elif not row.is_shared:
             await revision.withdraw(tx, node, [row])
     return len(ids)

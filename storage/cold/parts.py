@@ -193,7 +193,7 @@ class Selection:
 
 def knows_all_filters(filters: Filters) -> bool:
     """Whether the index can tell by itself which rows pass."""
-    return not (filters.metadata or filters.as_of)
+    return not (filters.metadata or filters.as_of or filters.has_choices)
 
 
 def sample_accuracy(segments: Sequence[Segment], rng: random.Random) -> tuple[float, int] | None:

@@ -74,6 +74,7 @@ class Card:
     wire: bytes
     name: str | None = None
     """Display name, not unique."""
+    policy_group: str | None = None
 
 
 class NodeEntry(Struct, frozen=True):

@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 from msgspec import UNSET
 
-from storage.content import check_name
+from storage.content import check_name, check_text
 from storage.errors import InvalidInput
 from storage.identity import clock, records
 from storage.identity.access_list import AccessList, Card
@@ -92,6 +92,7 @@ def open_card(wire: bytes, access: AccessList, handle_key: bytes) -> Card:
         hlc=clock.from_bytes(card.hlc),
         wire=wire,
         name=None if card.name is UNSET else _checked_name(card.name),
+        policy_group=None if card.group is UNSET else _checked_group(card.group),
     )
 
 
@@ -111,6 +112,13 @@ def _checked_name(name: str) -> str:
         return check_name(name, "name", records.MAX_CARD_NAME)
     except InvalidInput as error:
         raise InvalidRecord("the card's name is not valid") from error
+
+
+def _checked_group(group: str) -> str:
+    try:
+        return check_text(group, "group")
+    except InvalidInput as error:
+        raise InvalidRecord("the card's group is not valid") from error
 
 
 def _verify_diff(diff: DiffBody | WithdrawalBody, signed: SignedRecord, access: AccessList) -> None:

@@ -83,6 +83,20 @@ class BadSignature(InvalidInput):
     code = "bad_signature"
 
 
+class Ended(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The mark of a memory that its home has superseded."""
+
+    by: Id16  # its own id if nothing has replaced it
+    at_ms: Millis
+
+
+class Stated(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The text that a claim quotes, which is outdated once the claim has ended."""
+
+    source: Id16
+    key: Label
+
+
 class DiffMeta(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The fields of a memory that is sent to peers, beside its text and vector.
 
@@ -105,6 +119,9 @@ class DiffMeta(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     # a JSON object as text, with the inline content at most 16 KiB
     metadata: Annotated[str, Meta(min_length=1, max_length=INLINE_BYTES)] | UnsetType = UNSET
     user_id: Label | UnsetType = UNSET
+    held_ms: Millis | UnsetType = UNSET  # when its wording came to its place
+    ended: Ended | UnsetType = UNSET
+    stated: Stated | UnsetType = UNSET
 
 
 class ContentRef(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -278,6 +295,7 @@ class AgentCard(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     hlc: Stamp8  # the newest card of an agent and project is valid
     # display name, not unique
     name: Annotated[str, Meta(min_length=1, max_length=MAX_CARD_NAME)] | UnsetType = UNSET
+    group: Label | UnsetType = UNSET  # agents with the read policy of this group read its memories
 
 
 class NodeCard(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

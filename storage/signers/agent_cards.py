@@ -20,7 +20,7 @@ from storage.rows.mesh import registry
 async def issue_missing(
     tx: Tx, node: LocalNode, writers: Collection[tuple[AgentId, ProjectId]] = ()
 ) -> int:
-    """Issue the missing cards of this node's agents in unerased projects; returns their number.
+    """Issue missing and outdated cards of this node's agents; returns their number.
 
     Each agent gets a card in its own project. `writers` are further (agent, project) pairs that
     need one, because the agent gossips a memory to the members of that project.
@@ -47,17 +47,18 @@ async def issue(tx: Tx, node: LocalNode, agent_id: AgentId, project_id: ProjectI
         return False
     stamp = node.clock.now()
     public = public_bytes(key)
-    name = await registry.agent_name(tx, agent_id)
+    name, group = await registry.name_and_group(tx, agent_id)
     body = records.AgentCard(
         public=public,
         project=project_id,
         home=node.node_id,
         hlc=clock.to_bytes(stamp),
         name=records.or_unset(name),
+        group=records.or_unset(group),
     )
     by_agent = records.sign_bytes(key, records.DOMAIN_CARD, records.encode(body))
     wire = records.sign_bytes(node.identity.private_key, records.DOMAIN_CARD, by_agent)
     handle = node.handle(Scope(ScopeKind.AGENT, agent_id))  # the agent's pseudonym
     return await registry.put_card(
-        tx, Card(agent_id, handle, project_id, node.node_id, public, stamp, wire, name)
+        tx, Card(agent_id, handle, project_id, node.node_id, public, stamp, wire, name, group)
     )

@@ -37,7 +37,7 @@ QUICK = replace(
 )
 SHARED = """
 SELECT id, hlc, content, agent_id, user_id FROM live_rows
-WHERE kind = 'cell' AND visibility = 'global' AND (superseded_by IS NULL OR corrected)
+WHERE kind = 'cell' AND visibility = 'global'
 """
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from node.memory import reads
 from node.memory.superseding import corrections
 from node.search.query import RecallQuery
 from node.search.recall import recall
 from node.workers.embedding_migration import estimate, reembed
-from storage.model import AgentProfile, ReadPolicy
+from storage.filters import Filters
+from storage.model import AgentProfile, ReadPolicy, to_ms
 from storage.postgres.pool import open_database
 from tests.support.memory import FakeEmbedder
 from tests.support.mesh import FAST, MeshNode, until
@@ -59,6 +61,12 @@ async def pair(town, settings=KEEPS_ALL):
     bob = await member(town, "bob", ann.agent.project_id, ann, settings)
     await ann.node.linked(bob.node)
     return ann, bob
+
+
+async def past_of(node, agent, moment):
+    """The ids of what was true at a moment, with the time at which each ended."""
+    rows, _ = await reads.page(node.context, agent, limit=200, filters=Filters(as_of=moment))
+    return {row.id: row.superseded_at and to_ms(row.superseded_at) for row in rows}
 
 
 async def all_find(members, *texts):

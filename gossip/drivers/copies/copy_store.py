@@ -172,9 +172,9 @@ def _as_new(replica: Replica, copy: Incoming, now: datetime) -> NewMemory:
 
 
 def _is_plain_successor(old: Memory, new: Memory) -> bool:
-    """Whether a version is newer than a row, and changes neither its owners nor its state."""
+    """Whether a version is newer than a row, and neither changes its owners nor brings it back."""
     owners = old.agent_id, old.project_id, old.user_id
-    is_current = old.deleted_at is None and (old.superseded_by is None or old.corrected)
+    is_current = old.deleted_at is None and not old.is_ended
     return (
         is_current and old.hlc < new.hlc and owners == (new.agent_id, new.project_id, new.user_id)
     )

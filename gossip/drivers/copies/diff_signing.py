@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 
 import numpy as np
+from msgspec import UNSET, UnsetType
 from numpy.typing import NDArray
 
 from gossip.cores.affinity import quantise_stored
@@ -20,7 +21,7 @@ from storage.errors import InvalidInput, NotHome
 from storage.identity import clock, records
 from storage.identity.records import DiffKind
 from storage.local_node import LocalNode
-from storage.model import Memory, MemoryId, NodeId, ProjectId
+from storage.model import Memory, MemoryId, NodeId, ProjectId, to_ms
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.memory import memories
@@ -132,7 +133,7 @@ def encode_diff(
                 who=memory.who,  # the speaker
                 importance_ppm=round(memory.importance * 1_000_000),
                 pinned=memory.pinned,
-                created_ms=int(memory.created_at.timestamp() * 1000),
+                created_ms=to_ms(memory.created_at),
                 expires_ms=expires_ms,
                 scope_label=memory.scope_label,  # duplicates are detected within one label
                 source_type=records.or_unset(memory.source_type),
@@ -141,6 +142,9 @@ def encode_diff(
                 position=records.or_unset(memory.position),
                 metadata=records.or_unset(memory.metadata),
                 user_id=records.or_unset(memory.user_id),
+                held_ms=to_ms(memory.held_from) if memory.held_from else UNSET,
+                ended=_ended(memory),
+                stated=_stated(memory),
             ),
             parents=memory.corrects[: records.MAX_CORRECTED],
             e0_milli=energy,
@@ -148,6 +152,20 @@ def encode_diff(
             hop_max=hop_max,
         )
     )
+
+
+def _ended(memory: Memory) -> records.Ended | UnsetType:
+    """A colleague's correction is left out: each node derives that mark from the correction."""
+    if memory.superseded_by is None or memory.corrected:
+        return UNSET
+    ended_at = memory.superseded_at or memory.updated_at
+    return records.Ended(by=memory.superseded_by, at_ms=to_ms(ended_at))
+
+
+def _stated(memory: Memory) -> records.Stated | UnsetType:
+    if memory.stated_in is None or memory.stated_as is None:
+        return UNSET
+    return records.Stated(source=memory.stated_in, key=memory.stated_as)
 
 
 async def sign_for_new_model(replica: Replica) -> None:

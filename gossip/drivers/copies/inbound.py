@@ -45,6 +45,7 @@ from storage.model import (
     Scope,
     ScopeKind,
     Visibility,
+    from_ms,
 )
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
@@ -394,6 +395,9 @@ def as_memory(
     normal = normal_text(record, content)
     created = min(datetime.fromtimestamp(meta.created_ms / 1000, UTC), now + MAX_AHEAD)
     expires = record.meta.expires_ms
+    held_ms = records.or_none(meta.held_ms)
+    ended = records.or_none(meta.ended)
+    stated = records.or_none(meta.stated)
     return Memory(
         id=record.memory,
         kind=MemoryKind(record.mkind),
@@ -426,6 +430,11 @@ def as_memory(
         metadata=records.or_none(record.meta.metadata),
         user_id=records.or_none(record.meta.user_id),
         corrects=record.parents if record.mkind == MemoryKind.CELL.value else (),
+        held_from=None if held_ms is None else from_ms(held_ms),
+        superseded_by=ended.by if ended else None,
+        superseded_at=from_ms(ended.at_ms) if ended else None,
+        stated_in=stated.source if stated else None,
+        stated_as=stated.key if stated else None,
     )
 
 
@@ -444,9 +453,8 @@ async def _replace(
     is_compared = is_home and old.content_hash is not None
     content_hash = normalize(new.content).content_hash if is_compared else None
     await memories.change(tx, replace(new, content_hash=content_hash))
-    if old.superseded_by is not None and not old.corrected and not is_home:
-        # It was replaced while this node was its home, and its new home shares it again.
-        await corrections.mark(tx, {old.id: corrections.CURRENT})
+    if old.is_ended or new.is_ended:
+        await corrections.take_mark_of_home(tx, new)
     revisions.log_edit(tx, old, new)
     if has_new_text or await memories.vector_if_any(tx, new.id, model) is None:
         await memories.replace_vectors(tx, new, model, inbound.vector)
@@ -500,7 +508,7 @@ async def apply_withdrawal(
 async def _archive(tx: Tx, row: Memory, now: datetime) -> None:
     """Hide a memory that this node withdrew after the state to which it was restored.
 
-    A withdrawal does not say whether the memory was deleted, replaced, archived or made private.
+    A withdrawal does not say whether the memory was deleted, archived or made private.
     Archiving serves none of these again, and can be undone.
     """
     archived = replace(row, visibility=Visibility.ARCHIVED, updated_at=now)
@@ -536,6 +544,8 @@ def _check_storable(record: DiffBody) -> None:
     meta = record.meta
     sources = map(records.or_none, (meta.source_type, meta.source_id, meta.sequence))
     labels = [each for each in (meta.who, meta.scope_label, *sources) if each is not None]
+    if stated := records.or_none(meta.stated):
+        check_text(stated.key, "text")
     for text in (record.content or "", meta.type, *meta.tags, *labels):
         check_text(text, "text")
     if any(len(label.encode()) > records.MAX_LABEL_BYTES for label in labels):

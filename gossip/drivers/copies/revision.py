@@ -24,11 +24,12 @@ from storage.rows.mesh.outbox import Version
 from storage.rows.mesh.withdrawals import Withdrawal
 
 
-async def announce(tx: Tx, node: LocalNode, diff: DiffRow) -> None:
-    """Replace the stored diffs of a memory with a new version, and queue it for all holders."""
-    await diffs.purge_of_memories(tx, [diff.memory_id])
-    await diffs.insert(tx, diff)
-    await send_to_holders(tx, node, [Version(diff.memory_id, diff.project_id, diff.hlc)])
+async def announce(tx: Tx, node: LocalNode, signed: Sequence[DiffRow]) -> None:
+    """Replace the stored diffs of memories with new versions, and queue those for all holders."""
+    await diffs.purge_of_memories(tx, [each.memory_id for each in signed])
+    await diffs.insert_all(tx, signed)
+    versions = [Version(each.memory_id, each.project_id, each.hlc) for each in signed]
+    await send_to_holders(tx, node, versions)
 
 
 async def withdraw(tx: Tx, node: LocalNode, rows: Sequence[Memory]) -> None:

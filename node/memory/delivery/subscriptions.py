@@ -219,7 +219,7 @@ class Subscriptions:
             has_changed = await self.interests.refresh(at_once=at_once)
             has_changed |= await self._drop_unused()
             has_changed |= await self._measure_subjects()
-            inputs = self.agents.all(), self.agents.project_ids
+            inputs = self.agents.all(), self.agents.project_ids, self.agents.groups()
             if has_changed or inputs != self._built_for:
                 self._built_for = inputs
                 self._build()

@@ -243,7 +243,7 @@ def _described[Info: ReadFields](
         idempotency_key=memory.idempotency_key,
         seen_count=memory.seen_count,
         access_count=memory.access_count,
-        superseded_by=id_text(memory.superseded_by) if memory.superseded_by else None,
+        superseded_by=id_text(memory.successor) if memory.successor else None,
         superseded_at=iso_time(memory.superseded_at),
         expires_at=iso_time(memory.expires_at),
         created_at=created_at,

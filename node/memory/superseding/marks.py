@@ -1,13 +1,13 @@
 """Makes memories superseded or current, as the live memories that name them require.
 
-A colleague's successor only marks a memory, since nobody else can sign a version of it. A successor
-by the same agent also makes the home withdraw it: peers may never get that successor, because it is
-private or outside their interests. So does a successor that names a former id of a moved memory,
-since peers do not know that id.
-In all cases, the home withdraws what it has derived from the memory, which no peer could tell.
+Each node marks a memory that a colleague has corrected, since nobody else can sign a version of it.
+For a successor by the same agent, the home also signs a version with the mark: peers may never get
+that successor, because it is private or outside their interests. It does the same for a successor
+that names a former id of a moved memory, since peers do not know that id.
+In all cases, the home ends what it has derived from the memory, which no peer could tell.
 
 A user's memory does not return when its successor is forgotten or erased. Unless it was forgotten
-too, as the earlier versions of the same agent are, its home withdraws it and makes its mark final.
+too, as the earlier versions of the same agent are, its home makes its mark final and signs it.
 
 All functions run in the caller's transaction, which locks derived data before any memory.
 """
@@ -18,18 +18,22 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
+from typing import Final
 
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
-from node.memory.soft_delete import supersede_rows
-from node.memory.writing.versions import revise
+from node.memory.writing.versions import announce_in_place, revise
 from storage.errors import NotHome, ScopeErased
-from storage.model import Memory, MemoryId
+from storage.model import Memory, MemoryId, id_text
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones, user_scopes
 from storage.rows.deletion.user_scopes import UserRestricted
+from storage.rows.knowledge import claim_sources
 from storage.rows.memory import corrections, history, memories
 from storage.rows.memory.corrections import CURRENT, Mark, Verdict
+
+STATED: Final = "ontology"
+"""The source type of claims and assertions."""
 
 
 def due_mark(context: IndexContext, verdict: Verdict) -> Mark | None:
@@ -72,7 +76,7 @@ async def apply(
         if each.is_final:
             assert due.successor is not None
             successors = {row.id: due.successor}
-            await supersede_rows(tx, context.node, [row], successors, actor=actor, at=due.since)
+            await supersede_rows(tx, context, [row], successors, actor=actor, at=due.since)
         elif due.is_own:
             ended[due._replace(since=at or due.since)].append(row)
         else:
@@ -120,14 +124,38 @@ async def mark_copies(tx: Tx, context: IndexContext, copies: Sequence[Memory]) -
 async def end(
     tx: Tx, context: WriteContext, rows: Sequence[Memory], mark: Mark, actor: str
 ) -> None:
-    """Supersede and withdraw locked rows, with their claims and links."""
+    """Supersede locked rows, with their claims and links."""
     assert mark.successor is not None
     assert mark.since is not None
     derived = await _derived(tx, context, rows)
     rows = [*rows, *(row for row in derived if row.id != mark.successor)]
     successors = {row.id: mark.successor for row in rows}
     await context.derivations.ended(tx, rows, mark.successor, mark.since, actor)
-    await supersede_rows(tx, context.node, rows, successors, actor=actor, at=mark.since)
+    await supersede_rows(tx, context, rows, successors, actor=actor, at=mark.since)
+
+
+async def supersede_rows(
+    tx: Tx,
+    context: WriteContext,
+    rows: Sequence[Memory],
+    successors: Mapping[MemoryId, MemoryId],
+    *,
+    actor: str,
+    at: datetime | None = None,
+) -> None:
+    """Give locked rows of this node a version in which `successors` have superseded them.
+
+    `at` is as in `memories.supersede`. Raises NotHome.
+    """
+    now = context.now()
+    await memories.supersede(tx, successors, now, actor, context.node.clock.now(), at)
+    for row in rows:
+        changed = {"superseded_by": id_text(successors[row.id])}
+        await history.record(tx, row, "updated", now=now, changed_by=actor, metadata=changed)
+    shared = [row for row in rows if row.is_shared]
+    if any(row.source_type == STATED and row.stated_in is None for row in shared):
+        await claim_sources.note_sources(tx, [row.id for row in shared])
+    await announce_in_place(tx, context, [row.id for row in shared])
 
 
 async def resume(
@@ -151,11 +179,11 @@ async def pass_on(tx: Tx, context: WriteContext, row: Memory, mark: Mark, actor:
     await context.derivations.ended(tx, [row, *derived], mark.successor, mark.since, actor)
     if derived:
         successors = {each.id: mark.successor for each in derived}
-        await supersede_rows(tx, context.node, derived, successors, actor=actor, at=mark.since)
+        await supersede_rows(tx, context, derived, successors, actor=actor, at=mark.since)
 
 
 async def _renew(tx: Tx, context: WriteContext, marks: Mapping[MemoryId, Mark], actor: str) -> None:
-    """Give withdrawn rows these marks, and peers a new version."""
+    """Give ended rows these marks, and peers a new version."""
     if not marks:
         return
     await corrections.mark(tx, marks)

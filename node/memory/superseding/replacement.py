@@ -13,17 +13,16 @@ from typing import Final
 from node.index.context import IndexContext
 from node.index.correction_index import Predecessor
 from node.memory.context import WriteContext
-from node.memory.superseding.marks import apply, store_version
+from node.memory.superseding.marks import STATED, apply, store_version
 from node.memory.writing.drafts import DEFAULT_IMPORTANCE, DEFAULT_TYPE, Draft
 from storage.errors import InvalidInput, MnemeshError, NotFound, StateConflict
-from storage.filters import visible
+from storage.filters import readable_agents, visible
 from storage.identity.records import MAX_CORRECTED
 from storage.items.values import ITEM
 from storage.model import (
     Memory,
     MemoryId,
     MemoryKind,
-    ReadPolicy,
     Resident,
     Visibility,
     id_text,
@@ -38,8 +37,6 @@ MAX_INHERITED: Final = 64
 """How far back a successor names the earlier memories of its own agent."""
 NO_ROLES: Final = frozenset({DEFAULT_TYPE, "turn", "summary"})
 """Types that say where a text is from, not what it is for."""
-STATED: Final = "ontology"
-"""The source type of claims and assertions."""
 
 
 async def lock_replaced(
@@ -126,11 +123,10 @@ def _may_replace(context: IndexContext, new: Memory, old: Memory, *, confined: b
 def _found_remotely(context: IndexContext, new: Memory, memory_id: MemoryId) -> Predecessor | None:
     """A colleague's memory that a recall found on another node; None if none did."""
     agent = context.agents.get(new.agent_id)
-    if agent is None or agent.read_policy is not ReadPolicy.SHARED:
+    if agent is None or new.project_id is None or new.user_id is not None:
         return None
-    if new.project_id is None or new.user_id is not None:
-        return None
-    return context.residency.corrections.remote(memory_id, new.project_id)
+    authors = readable_agents(context.agents.viewer(agent), frozenset())
+    return context.residency.corrections.remote(memory_id, new.project_id, authors)
 
 
 async def as_successor(tx: Tx, new: Memory, earlier: Sequence[Predecessor]) -> Memory:
@@ -167,7 +163,7 @@ async def replace_claims(
 ) -> None:
     """Let a stored claim name those that it replaces, and supersede them if it holds already.
 
-    It gets no new version, since peers are sent a withdrawal of each claim that ends.
+    It gets no new version, since peers are sent the mark of each claim that ends.
     """
     await _name_claims(tx, {successor: ids})
     await apply(tx, context, ids, actor)

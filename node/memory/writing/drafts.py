@@ -97,6 +97,8 @@ class Draft:
     metadata: str | None = None
     sequence: str | None = None  # the conversation or file that it is a part of
     position: int | None = None  # index in `sequence`
+    stated_in: MemoryId | None = None  # for a claim, the text that it quotes
+    stated_as: str | None = None  # with `stated_in`, the key of the claim
     idempotency_key: str | None = None
     expires_at: datetime | None = None
     ttl: timedelta | None = None
@@ -319,8 +321,7 @@ def new_memory(
     exported = draft.exported
     successor = None if exported is None else exported.successor_id(*prepared.owner)
     is_announced = (
-        successor is None
-        and draft.project_id is not None
+        draft.project_id is not None
         and draft.visibility is Visibility.GLOBAL
         and prepared.vector is not None
     )
@@ -351,6 +352,8 @@ def new_memory(
         sequence=draft.sequence,
         position=draft.position,
         idempotency_key=draft.idempotency_key,
+        stated_in=draft.stated_in,
+        stated_as=draft.stated_as,
         expires_at=draft.expires_at if draft.ttl is None else now + draft.ttl,
         announced_at=now if is_announced else None,  # when it was first offered to peers
         created_at=draft.created_at or now,

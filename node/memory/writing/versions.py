@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
 
@@ -13,7 +14,7 @@ from gossip.cores.traits import Traits
 from gossip.drivers.copies import diff_signing, revision
 from node.memory.context import WriteContext
 from storage.identity.records import DiffKind
-from storage.model import Memory, Visibility
+from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
 from storage.rows.memory import memories, revisions
 from storage.rows.mesh.diffs import DiffRow
@@ -35,7 +36,6 @@ async def revise(
         vector is not None
         and new.deleted_at is None
         and new.visibility is Visibility.GLOBAL
-        and (new.superseded_by is None or new.corrected)
         and new.project_id in context.access.current.projects
     )
     new = replace(
@@ -68,13 +68,28 @@ async def revise(
     diff = None
     if vector is not None and is_announced:
         diff = announcement(context, new, vector, "revise" if old.announced_at else "add", now)
-        await revision.announce(tx, node, diff)
+        await revision.announce(tx, node, [diff])
     elif old.is_shared:
         await revision.withdraw(tx, node, [new])
     announced = context.deliveries.announced(new, vector, diff, has_new_text=has_new_text)
     if announced is not None and new.deleted_at is None:
         await context.deliveries.deliver(tx, [announced])
     return new
+
+
+async def announce_in_place(tx: Tx, context: WriteContext, ids: Sequence[MemoryId]) -> None:
+    """Tell peers of shared rows that this transaction has given a new version and no new text.
+
+    Raises NotHome.
+    """
+    if not ids:
+        return
+    now = context.now()
+    stored = await memories.with_vectors(tx, ids, context.embedder.model_id)
+    signed = [announcement(context, each.memory, each.vector, "revise", now) for each in stored]
+    await revision.announce(tx, context.node, signed)
+    if without_vector := {*ids} - {each.memory.id for each in stored}:  # no diff can have these
+        await revision.withdraw(tx, context.node, await memories.by_ids(tx, [*without_vector]))
 
 
 def announcement(

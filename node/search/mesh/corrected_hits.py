@@ -35,7 +35,8 @@ async def without_corrected(
         found = each.resident
         if found.user_id is None:
             role = Role(found.type, each.inbound.record.meta.pinned, found.importance)
-            index.found_remotely(found.id, found.project_id, _corrected_ids(each), role)
+            names = _corrected_ids(each)
+            index.found_remotely(found.id, found.agent_id, found.project_id, names, role)
     valid_corrections = {each for each in records if _corrected_ids(each) and each.inbound.sig}
     for check in checks:
         if valid_corrections:

@@ -19,18 +19,16 @@ from storage.users import GENERAL, UserView, check_user_id
 
 Pair: TypeAlias = tuple[str, str]
 
-_NOT_SENT: Final = ("projects", "visibility", "as_of", "repository", "unassigned")
-"""A member answers with the current, shared memories of one project."""
+_NOT_SENT: Final = ("projects", "visibility", "repository", "unassigned")
+"""A member answers with the shared memories of one project."""
+WITH_SUPERSEDED: Final[Pair] = ("superseded", "true")
 _SENT: Final = {each.name: each.default for each in fields(Filters) if each.name not in _NOT_SENT}
 """The value by which each filter matches everything."""
 
 
 def write_filters(filters: Filters) -> tuple[Pair, ...]:
-    """The filters as pairs, so that the queried member applies them too.
-
-    Superseded memories are not shared, so `as_of` becomes `until`.
-    """
-    return tuple(_pairs(filters.ending_at_as_of()))
+    """The filters as pairs, so that the queried member applies them too."""
+    return tuple(_pairs(filters))
 
 
 def _pairs(filters: Filters) -> Iterator[Pair]:
@@ -90,9 +88,10 @@ def _value(name: str, text: str) -> Any:
 
 def _check(filters: Filters) -> None:
     """Refuse what has the right type, but is no value of its filter."""
-    if any(len(each) != 16 for each in filters.agents):
+    if any(len(each) != 16 for each in filters.agents | filters.not_agents):
         raise InvalidInput("an agent's id has 16 bytes")
-    if any(each is not None and each.tzinfo is None for each in (filters.since, filters.until)):
+    times = filters.since, filters.until, filters.as_of
+    if any(each is not None and each.tzinfo is None for each in times):
         raise InvalidInput("a time needs its zone")
     if not 0 <= (filters.importance_min or 0) <= 1:
         raise InvalidInput("importance_min is invalid")

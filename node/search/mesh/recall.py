@@ -25,7 +25,7 @@ from node.search.context import SearchContext
 from node.search.degraded import MESH_PARTIAL
 from node.search.final_order import final_hits
 from node.search.hits import HitOrigin
-from node.search.mesh.filter_pairs import write_filters, write_user
+from node.search.mesh.filter_pairs import WITH_SUPERSEDED, Pair, write_filters, write_user
 from node.search.mesh.ranking import MeshRanking, rank_checked
 from node.search.prepared_query import PreparedQuery, ResidentFilter
 from node.search.query import RecallQuery, now_ms, prepare
@@ -41,6 +41,8 @@ DECIDING_RANK: Final = 3
 """Rank of the local hit whose score decides whether `auto` queries members."""
 DEFAULT_DEADLINE_SHARE: Final = 0.5
 """Share of `ask.deadline_ms` for a recall that did not ask for the mesh."""
+MAX_GROUP_ASKED: Final = 32
+"""A question has room for 64 conditions. The hits for a larger group are filtered only here."""
 MIN_HITS_PER_MEMBER: Final = 10
 """Minimum hit limit per member, since hits are re-ranked."""
 NOT_READABLE: Final = (
@@ -193,13 +195,23 @@ def _question_for_members(
         project,
         prepared.vector,
         prepared.question.words[:MAX_WORDS_ASKED],
-        write_filters(prepared.filters),
+        _conditions(prepared),
         max(prepared.wanted, MIN_HITS_PER_MEMBER),
         context.settings.alpha,
         ResidentFilter(prepared, now_ms(context)),  # whether a memory may be a hit
         prepared.text if len(prepared.text) <= MAX_QUESTION else "",
         prepared.question.now or context.now(),
     )
+
+
+def _conditions(prepared: PreparedQuery) -> tuple[Pair, ...]:
+    """What members must apply, so that hits which the agent may not see take no one's place."""
+    filters = prepared.filters
+    authors = readable_agents(prepared.viewer, filters.agents)
+    if authors is not None and len(authors) <= MAX_GROUP_ASKED:
+        filters = replace(filters, agents=authors)
+    pairs = write_filters(filters)
+    return (*pairs, WITH_SUPERSEDED) if prepared.superseded else pairs
 
 
 async def _search_while_asking(

@@ -8,7 +8,7 @@ import numpy as np
 
 from gossip.wire.messages import Ask
 from node.search.context import SearchContext
-from node.search.mesh.filter_pairs import read_filters, read_user
+from node.search.mesh.filter_pairs import WITH_SUPERSEDED, read_filters, read_user
 from node.search.prepared_query import PreparedQuery
 from node.search.query import read_question
 from node.search.recall import search_only
@@ -50,13 +50,13 @@ async def search_shared(context: SearchContext, asked: Ask) -> dict[MemoryId, tu
             raise InvalidInput("the vector is zero or not finite")
         vector /= length
     users, pairs = read_user(asked.filters)
-    filters = read_filters(pairs)
+    filters = read_filters(each for each in pairs if each != WITH_SUPERSEDED)
     prepared = PreparedQuery(
         vector,
         asked.limit,
         member_of(asked.project, users),
         filters,
-        superseded=False,
+        superseded=WITH_SUPERSEDED in pairs,
         question=Question(words=asked.words),
         # The peer may want the whole conversation. Otherwise it drops the weak hits itself.
         keeps_weak=filters.sequence is not None and filters.source_type == TURN,

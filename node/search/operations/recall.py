@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
 from typing import Annotated, Any, ClassVar, Final
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from node.access.tokens import Permission
 from node.api.inputs import (
@@ -41,6 +41,7 @@ from node.search.degraded import NOT_ASKED, USERS_NOT_ASKED, WENT_BACK
 from node.search.mesh.default_reach import default_reach, may_miss_shared
 from node.search.mesh.recall import recall_mesh
 from node.search.neighbours import with_neighbours
+from node.search.operations.operators import without_operators
 from node.search.operations.results import Recalled, recalled
 from node.search.outdated_hits import with_verdicts
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
@@ -74,6 +75,10 @@ class OwnFilters(Input):
     type: Annotated[Names, _means("Of one of these types, such as fact.")] = ()
     tags: Annotated[Names, _means("With all of these tags.")] = ()
     who: Annotated[Names, _means("Said by one of these people or agents.")] = ()
+    any_tags: Annotated[Names, _means("With at least one of these tags.")] = ()
+    not_tags: Annotated[Names, _means("With none of these tags.")] = ()
+    not_type: Annotated[Names, _means("Of none of these types.")] = ()
+    not_who: Annotated[Names, _means("Said by none of these people or agents.")] = ()
     since: Annotated[Timestamp, _means("Created at or after this time.")] = None
     until: Annotated[Timestamp, _means("Created before this time.")] = None
     importance_min: Annotated[Fraction, _means("With at least this importance.")] = None
@@ -93,10 +98,12 @@ class OwnFilters(Input):
     metadata: Annotated[
         MetadataFilter | None,
         _means(
-            "With this metadata: values, or comparisons with $eq, $ne, $gt, $gte, $lt or $lte, "
-            'as in {"year": {"$gte": 2024}}.'
+            "With this metadata: values, or comparisons with $eq, $ne, $gt, $gte, $lt, $lte, $in "
+            'or $nin, as in {"year": {"$gte": 2024}}.'
         ),
     ] = None
+
+    _read_operators = model_validator(mode="before")(staticmethod(without_operators))
 
 
 @dataclass(slots=True, kw_only=True)
@@ -104,6 +111,7 @@ class HitFilters(OwnFilters):
     """Filters for the hits of a recall."""
 
     agent: Annotated[Names, _means("Written by one of these agents.")] = ()
+    not_agent: Annotated[Names, _means("Written by none of these agents.")] = ()
     kind: Annotated[
         Kinds,
         _means(
@@ -314,17 +322,24 @@ def resolve_filters(call: Call, agent: AgentProfile, given: OwnFilters) -> Filte
         raise not_allowed("importance_min", "from 0 to 1", least)
     if given.visibility is Visibility.ARCHIVED:
         raise not_allowed("visibility", "global or private", given.visibility.value)
-    agents, kinds = (given.agent, given.kind) if isinstance(given, HitFilters) else ((), ())
+    of_hits = given if isinstance(given, HitFilters) else _NONE
     return Filters(
-        agents=frozenset(call.named_agent(name, "agent", agent) for name in agents),
+        agents=frozenset(call.named_agent(name, "agent", agent) for name in of_hits.agent),
+        not_agents=frozenset(
+            call.named_agent(name, "not_agent", agent) for name in of_hits.not_agent
+        ),
         projects=frozenset(call.project(name, agent) for name in given.project),
-        kinds=frozenset(map(_kind, kinds)),
-        types=frozenset(normal_label(name, "type") for name in given.type),
-        tags=frozenset(normal_label(name, "tags") for name in given.tags),
-        who=frozenset(normal_label(name, "who") for name in given.who),
+        kinds=frozenset(map(_kind, of_hits.kind)),
+        types=_labels(given.type, "type"),
+        not_types=_labels(given.not_type, "not_type"),
+        tags=_labels(given.tags, "tags"),
+        any_tags=_labels(given.any_tags, "any_tags"),
+        not_tags=_labels(given.not_tags, "not_tags"),
+        who=_labels(given.who, "who"),
+        not_who=_labels(given.not_who, "not_who"),
         since=given.since,
         until=given.until,
-        as_of=given.as_of if isinstance(given, HitFilters) else None,
+        as_of=of_hits.as_of,
         importance_min=least,
         pinned=given.pinned,
         visibility=given.visibility,
@@ -334,6 +349,10 @@ def resolve_filters(call: Call, agent: AgentProfile, given: OwnFilters) -> Filte
         sequence=_label(given.sequence, "sequence"),
         metadata=given.metadata or None,
     )
+
+
+def _labels(texts: tuple[str, ...], field_name: str) -> frozenset[str]:
+    return frozenset(normal_label(text, field_name) for text in texts)
 
 
 def _label(text: str | None, field_name: str) -> str | None:

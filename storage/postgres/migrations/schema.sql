@@ -72,7 +72,10 @@ CREATE TYPE public.new_memory AS (
 	superseded_by bytea,
 	superseded_at timestamp with time zone,
 	user_id text,
-	corrects bytea[]
+	corrects bytea[],
+	held_from timestamp with time zone,
+	stated_in bytea,
+	stated_as text
 );
 
 CREATE TYPE public.walk_step AS (
@@ -191,6 +194,9 @@ CREATE TABLE public.memories (
     deleted_cause text,
     put_hlc bigint,
     former_ids bytea[],
+    held_from timestamp with time zone,
+    stated_in public.memory_id,
+    stated_as text,
     CONSTRAINT memories_agent_epoch_check CHECK ((agent_epoch >= 1)),
     CONSTRAINT memories_importance_check CHECK (((importance >= (0)::double precision) AND (importance <= (1)::double precision))),
     CONSTRAINT memories_kind_check CHECK ((kind = ANY (ARRAY['cell'::text, 'l1'::text, 'l2'::text, 'beacon'::text, 'agent'::text]))),
@@ -217,6 +223,8 @@ ALTER TABLE ONLY public.memories ALTER COLUMN source_digest SET STATISTICS 0;
 ALTER TABLE ONLY public.memories ALTER COLUMN words SET STATISTICS 0;
 ALTER TABLE ONLY public.memories ALTER COLUMN user_id SET STATISTICS 0;
 ALTER TABLE ONLY public.memories ALTER COLUMN corrects SET STATISTICS 0;
+ALTER TABLE ONLY public.memories ALTER COLUMN stated_in SET STATISTICS 0;
+ALTER TABLE ONLY public.memories ALTER COLUMN stated_as SET STATISTICS 0;
 
 CREATE TABLE public.memory_accesses (
     memory_id public.memory_id NOT NULL,
@@ -272,7 +280,10 @@ CREATE VIEW public.memory_rows AS
     restated_at,
     user_id,
     corrects,
-    corrected
+    corrected,
+    held_from,
+    stated_in,
+    stated_as
    FROM public.memories m;
 
 CREATE VIEW public.claims AS
@@ -792,7 +803,10 @@ CREATE VIEW public.live_rows AS
     m.restated_at,
     m.user_id,
     m.corrects,
-    m.corrected
+    m.corrected,
+    m.held_from,
+    m.stated_in,
+    m.stated_as
    FROM (public.memories m
      LEFT JOIN public.memory_accesses a ON (((a.memory_id)::bytea = (m.id)::bytea)))
   WHERE ((m.deleted_at IS NULL) AND (NOT (EXISTS ( SELECT
@@ -813,8 +827,7 @@ $$;
 CREATE FUNCTION public.memory_shared(m public.live_rows, project bytea, now timestamp with time zone) RETURNS boolean
     LANGUAGE sql STABLE
     AS $$
-    SELECT m.project_id = project AND m.visibility = 'global' AND (m.superseded_by IS NULL OR m.corrected)
-       AND (m.expires_at IS NULL OR m.expires_at > now)
+    SELECT m.project_id = project AND m.visibility = 'global' AND (m.expires_at IS NULL OR m.expires_at > now)
 $$;
 
 CREATE FUNCTION public.memory_visible(m public.live_rows, reader bytea, policy text, reader_group bytea[], reader_projects bytea[], reader_project bytea, confined boolean, reader_user text, general boolean, all_users boolean, now timestamp with time zone, with_superseded boolean) RETURNS boolean
@@ -854,6 +867,12 @@ BEGIN
         wanted := conditions -> place -> 2;
         IF comparison IN ('$eq', '$ne') THEN
             IF (found = wanted) <> (comparison = '$eq') THEN
+                RETURN false;
+            END IF;
+            CONTINUE;
+        END IF;
+        IF comparison IN ('$in', '$nin') THEN
+            IF (found IN (SELECT jsonb_array_elements(wanted))) <> (comparison = '$in') THEN
                 RETURN false;
             END IF;
             CONTINUE;
@@ -1249,10 +1268,12 @@ CREATE TABLE public.agent_cards (
     hlc bigint NOT NULL,
     wire bytea NOT NULL,
     agent_handle public.digest32 NOT NULL,
-    name text
+    name text,
+    policy_group text
 );
 ALTER TABLE ONLY public.agent_cards ALTER COLUMN wire SET STATISTICS 0;
 ALTER TABLE ONLY public.agent_cards ALTER COLUMN name SET STATISTICS 0;
+ALTER TABLE ONLY public.agent_cards ALTER COLUMN policy_group SET STATISTICS 0;
 
 CREATE TABLE public.agents (
     agent_id public.id16 NOT NULL,
@@ -1945,7 +1966,10 @@ CREATE VIEW public.items AS
     restated_at,
     user_id,
     corrects,
-    corrected
+    corrected,
+    held_from,
+    stated_in,
+    stated_as
    FROM public.live_rows
   WHERE ((source_type = 'store-item'::text) AND (content_hash IS NOT NULL) AND (visibility <> 'archived'::text) AND (superseded_by IS NULL));
 
@@ -2879,7 +2903,7 @@ CREATE INDEX memories_cohort ON public.memories USING btree (public.cohort_of((a
 ALTER INDEX public.memories_cohort ALTER COLUMN 1 SET STATISTICS 0;
 ALTER INDEX public.memories_cohort ALTER COLUMN 2 SET STATISTICS 0;
 
-CREATE INDEX memories_compared ON public.memories USING btree (project_id, ((user_id IS NOT NULL)), id) WHERE ((announced_at IS NOT NULL) AND (deleted_at IS NULL) AND (visibility = 'global'::text) AND ((superseded_by IS NULL) OR corrected));
+CREATE INDEX memories_compared ON public.memories USING btree (project_id, ((user_id IS NOT NULL)), id) WHERE ((announced_at IS NOT NULL) AND (deleted_at IS NULL) AND (visibility = 'global'::text));
 
 CREATE INDEX memories_corrections ON public.memories USING btree (id) WHERE ((superseded_by IS NOT NULL) OR (corrects IS NOT NULL));
 
@@ -2940,6 +2964,8 @@ ALTER INDEX public.memories_source ALTER COLUMN 2 SET STATISTICS 0;
 
 CREATE INDEX memories_standing ON public.memories USING btree (agent_id, public.user_key(user_id), standing, created_at DESC) WHERE (standing IS NOT NULL);
 ALTER INDEX public.memories_standing ALTER COLUMN 2 SET STATISTICS 0;
+
+CREATE INDEX memories_stated ON public.memories USING btree (stated_in) WHERE (stated_in IS NOT NULL);
 
 CREATE INDEX memories_summaries ON public.memories USING btree (kind, agent_id) WHERE (kind <> 'cell'::text);
 

@@ -11,8 +11,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.model import Memory, MemoryId
-from storage.postgres.pool import Tx
+from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
+from storage.rows.knowledge.claims import period_in
 from storage.rows.knowledge.entities import from_record
 from storage.rows.memory.memories import from_row
 from storage.text.calendar_dates import CalendarDate
@@ -45,22 +46,26 @@ class StatedClaim(msgspec.Struct, frozen=True):
     claim_id: MemoryId
     claim_key: str
     entity: str
+    """Empty for the claim of another node."""
 
 
 async def versions(tx: Tx, ids: Collection[MemoryId]) -> dict[MemoryId, Version]:
     """The live ones among these memories and among all that have superseded them in turn."""
-    return {
-        row["id"]: Version(
-            from_row(row),
-            row["said_at"],
-            row["said_position"],
-            row["quoted_id"],
-            row["holds_from"],
-            row["holds_until"],
-            row["is_about_graph"],
-        )
-        for row in await tx.fetch(SQL.versions, ids=list(ids))
-    }
+    return {row["id"]: _version(row) for row in await tx.fetch(SQL.versions, ids=list(ids))}
+
+
+def _version(row: Record) -> Version:
+    memory = from_row(row)
+    period = row["holds_from"], row["holds_until"]
+    if row["is_copied_claim"]:
+        period = period_in(memory.tags)
+    said = row["said_at"], row["said_position"], row["quoted_id"]
+    return Version(memory, *said, *period, row["is_about_graph"])
+
+
+async def note_sources(tx: Tx, ids: Collection[MemoryId]) -> None:
+    """Let locked claims that were imported name the texts that they quote, as new claims do."""
+    await tx.execute(SQL.note_sources, ids=list(ids))
 
 
 async def stated_claims(

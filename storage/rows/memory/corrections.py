@@ -22,9 +22,8 @@ class Mark(NamedTuple):
 
     successor: MemoryId | None
     since: datetime | None
-    is_own: bool = (
-        False  # the home withdraws it: the successor is its agent's, or names a former id
-    )
+    is_own: bool = False
+    """Whether the home signs the mark: the successor is its agent's, or names a former id."""
 
 
 CURRENT: Final = Mark(None, None)
@@ -89,6 +88,12 @@ async def mark(tx: Tx, marks: Mapping[MemoryId, Mark]) -> None:
         successors, times, own = map(list, zip(*marks.values(), strict=True))
         await tx.execute(SQL.mark, ids=[*marks], successors=successors, times=times, own=own)
         tx.changes.marked.update(marks)
+
+
+async def take_mark_of_home(tx: Tx, version: Memory) -> None:
+    """Give a locked row the final mark that a version from its home has, or none."""
+    await mark(tx, {version.id: Mark(version.superseded_by, version.superseded_at, is_own=True)})
+    await tx.execute(SQL.keep_ended, ids=[version.id])
 
 
 async def unnamed(tx: Tx, now: datetime) -> dict[MemoryId, list[MemoryId]]:

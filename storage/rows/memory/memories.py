@@ -98,6 +98,9 @@ def from_row(row: Record) -> Memory:
         user_id=row["user_id"],
         corrects=tuple(row["corrects"] or ()),
         corrected=row["corrected"],
+        held_from=row["held_from"],
+        stated_in=row["stated_in"],
+        stated_as=row["stated_as"],
     )
 
 
@@ -161,6 +164,9 @@ def _columns(memory: Memory) -> dict[str, Any]:
         "user_id": memory.user_id,
         "corrects": list(memory.corrects) or None,
         "corrected": memory.corrected,
+        "held_from": memory.held_from,
+        "stated_in": memory.stated_in,
+        "stated_as": memory.stated_as,
     }
 
 
@@ -197,6 +203,9 @@ _CHANGEABLE: Final = (
     "metadata",
     "sequence",
     "position",
+    "held_from",
+    "stated_in",
+    "stated_as",
 )
 
 

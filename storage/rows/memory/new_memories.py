@@ -350,4 +350,7 @@ def _columns(new: NewMemory, model: str, vector: bytes | None) -> tuple[Any, ...
         memory.superseded_at,
         memory.user_id,
         memory.corrects or None,
+        memory.held_from,
+        memory.stated_in,
+        memory.stated_as,
     )

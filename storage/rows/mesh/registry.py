@@ -68,10 +68,10 @@ async def agents(tx: Tx) -> list[AgentProfile]:
     ]
 
 
-async def agent_name(tx: Tx, agent_id: AgentId) -> str | None:
-    """The name of an agent of this node."""
-    name: str | None = await tx.fetchval(SQL.agent_name, agent_id=agent_id)
-    return name
+async def name_and_group(tx: Tx, agent_id: AgentId) -> tuple[str | None, str | None]:
+    """The name and the policy group of an agent of this node."""
+    row = await tx.fetchrow(SQL.name_and_group, agent_id=agent_id)
+    return (row["name"], row["policy_group"]) if row else (None, None)
 
 
 async def put_project(tx: Tx, project: Project) -> bool:
@@ -113,12 +113,13 @@ async def put_card(tx: Tx, card: Card) -> bool:
         hlc=card.hlc,
         wire=card.wire,  # the signed bytes
         name=card.name,
+        policy_group=card.policy_group,
     )
     return stored is not None
 
 
 async def without_card(tx: Tx) -> set[tuple[AgentId, ProjectId]]:
-    """(agent, its project) of the agents of this node that have no card there."""
+    """(agent, its project) of the agents of this node that have no current card there."""
     return {(row["agent_id"], row["project_id"]) for row in await tx.fetch(SQL.without_card)}
 
 

@@ -118,6 +118,7 @@ def _record(row: Record, node_id: NodeId) -> Resident:
     expires_at = row["expires_at"]
     superseded_at = row["superseded_at"]
     restated_at = row["restated_at"]
+    held_from = row["held_from"]
     details = Details(
         source_type=row["source_type"],
         source_id=row["source_id"],
@@ -133,6 +134,7 @@ def _record(row: Record, node_id: NodeId) -> Resident:
         restated_ms=to_ms(restated_at) if restated_at else None,
         user_id=row["user_id"],
         is_successor=row["is_successor"],
+        held_ms=to_ms(held_from) if held_from else None,
     )
     return Resident(
         id=row["id"],

@@ -8,8 +8,9 @@ WITH RECURSIVE chain AS (
     UNION
     SELECT m.id::bytea, m.superseded_by::bytea FROM chain c JOIN memories m ON m.id = c.superseded_by
 )
-SELECT m.*, a.holds_from, a.holds_until, said.source_id AS quoted_id, coalesce(said.created_at, m.created_at) AS said_at,
-       said.position AS said_position,
+SELECT m.*, a.holds_from, a.holds_until, a.id IS NULL AND m.stated_in IS NOT NULL AS is_copied_claim,
+       coalesce(said.source_id, copied.id) AS quoted_id, coalesce(said.created_at, copied.created_at, m.created_at) AS said_at,
+       coalesce(said.position, copied.position) AS said_position,
        m.type = 'summary' AND EXISTS (
            SELECT FROM graphs g WHERE g.graph_id = said.graph_id AND g.summary_id = m.id) AS is_about_graph
 FROM chain c CROSS JOIN LATERAL (SELECT * FROM live_rows WHERE id = c.id OFFSET 0) m
@@ -18,11 +19,21 @@ LEFT JOIN LATERAL (
     SELECT d.source_id::bytea, d.graph_id, s.created_at, s.position
     FROM derived_memories d JOIN memories s ON s.id = d.source_id
     WHERE d.memory_id = m.id AND (d.is_quoted OR m.type = 'summary') ORDER BY s.created_at DESC LIMIT 1
-) said ON true;
+) said ON true
+LEFT JOIN LATERAL (
+    SELECT s.id::bytea, s.created_at, s.position FROM memories s WHERE s.id = m.stated_in AND a.id IS NULL OFFSET 0
+) copied ON true;
+
+-- name: note_sources
+-- Copy from the graph which text each claim quotes.
+UPDATE memories m SET stated_in = d.source_id, stated_as = a.claim_key
+FROM entity_attributes a JOIN derived_memories d ON d.memory_id = a.id AND d.is_quoted
+WHERE m.id = ANY (:ids::bytea[]) AND m.stated_in IS NULL AND a.id = m.id;
 
 -- name: stated_claims
 -- The claims of the given memories, if one of them is superseded or has an end. A memory has the claims that quote it.
 -- It may also repeat those of the turns that it follows, and of the texts that it was derived from.
+-- The claims of another node are in no graph here, and name their text themselves.
 WITH texts AS (
     SELECT id AS memory_id, id AS source_id FROM unnest(:ids::bytea[]) AS id
     UNION ALL
@@ -40,9 +51,18 @@ WITH texts AS (
     CROSS JOIN LATERAL (SELECT memory_id FROM derived_memories WHERE source_id = t.source_id AND is_quoted OFFSET 0) d
     CROSS JOIN LATERAL (SELECT * FROM entity_attributes WHERE id = d.memory_id OFFSET 0) a
     CROSS JOIN LATERAL (SELECT superseded_by FROM live_rows WHERE id = a.id OFFSET 0) m
+    UNION ALL
+    SELECT t.memory_id::bytea, t.source_id::bytea, c.id::bytea, c.stated_as, NULL,
+           bool_or(c.superseded_by IS NOT NULL OR EXISTS (SELECT FROM unnest(c.tags) AS tag WHERE tag LIKE 'until:%'))
+           OVER (PARTITION BY t.source_id)
+    FROM texts t CROSS JOIN LATERAL (
+        SELECT c.id, c.stated_as, c.superseded_by, c.tags FROM live_rows c
+        WHERE c.stated_in = t.source_id AND c.stated_in IS NOT NULL
+          AND c.agent_id = (SELECT agent_id FROM memories WHERE id = t.source_id)
+          AND NOT EXISTS (SELECT FROM entity_attributes WHERE id = c.id OFFSET 0) OFFSET 0) c
 )
 SELECT s.memory_id, s.source_id, s.claim_id, s.claim_key,
-       (SELECT e.name FROM entity_aspects p JOIN entities e ON e.id = p.entity_id WHERE p.id = s.aspect_id) AS entity
+       coalesce((SELECT e.name FROM entity_aspects p JOIN entities e ON e.id = p.entity_id WHERE p.id = s.aspect_id), '') AS entity
 FROM stated s WHERE s.has_ended_one ORDER BY s.claim_id;
 
 -- name: cosines

@@ -77,7 +77,7 @@ FROM unnest((SELECT :ids::bytea[])) AS a (id) CROSS JOIN LATERAL (
            m.importance, m.origin_node, m.hlc, m.updated_at,
            m.source_type, m.source_id, m.sequence, m.position, m.metadata, m.scope_label, m.who, m.pinned,
            m.superseded_by IS NOT NULL AS superseded, m.expires_at, m.superseded_at, m.restated_at, m.user_id,
-           m.corrects IS NOT NULL AS is_successor
+           m.corrects IS NOT NULL AS is_successor, m.held_from
     FROM live_rows m WHERE m.id = a.id OFFSET 0
 ) m;
 

@@ -1,6 +1,7 @@
 -- A successor's `corrects` names the memories that it replaces. One of those is `replaced` on its home
 -- if the successor is of the same agent, and `corrected` otherwise. Any other `superseded_by` is final
--- here, as for an abandoned turn or a claim that has ended with its source text.
+-- here, as for an abandoned turn, an earlier wording of a file, a claim that has ended with its source text, or a
+-- copy that has come with the mark of its home.
 -- A name may be a former id of a memory that has moved. Only its home knows that id, so the memory is `replaced` there.
 -- The copy of a memory that a colleague had corrected has a final mark until a correction of it is in force here.
 
@@ -17,7 +18,7 @@ WHERE (superseded_by IS NOT NULL AND (corrected OR replaced)) OR corrects IS NOT
 -- A claim that announces a change comes into force on its date, unless it is called off first. Another plan ends at once.
 SELECT o.id, o.agent_id, EXISTS (SELECT FROM live_rows l WHERE l.id = o.id OFFSET 0) AS is_live, n.expires_at,
        o.superseded_by, o.superseded_at, o.replaced, o.corrected,
-       n.id AS successor, CASE WHEN n.id IS NOT NULL THEN greatest(n.created_at, o.created_at, n.starts_at) END AS since,
+       n.id AS successor, CASE WHEN n.id IS NOT NULL THEN greatest(n.created_at, o.created_at, o.held_from, n.starts_at) END AS since,
        coalesce(n.agent_id = o.agent_id OR o.id::bytea <> ALL (n.corrects), false) AS is_own,
        n.id IS NULL AND o.user_id IS NOT NULL AND EXISTS (
            SELECT FROM tombstones t WHERE t.memory_id = o.superseded_by AND t.cause <> 'supersede' OFFSET 0) AS is_final
@@ -40,8 +41,10 @@ FROM memories o LEFT JOIN LATERAL (
               ELSE {corrects_colleagues} AND c.project_id IS NOT DISTINCT FROM o.project_id
                    AND o.visibility = 'global' AND NOT EXISTS (
                   SELECT FROM agents a LEFT JOIN agents b ON b.agent_id = c.agent_id
+                  LEFT JOIN agent_cards card ON (card.agent_id, card.project_id) = (c.agent_id, c.project_id)
                   WHERE a.agent_id = o.agent_id AND NOT a.retired AND NOT coalesce(a.project_id IS NOT DISTINCT FROM o.project_id AND (
-                      a.read_policy = 'shared' OR (a.read_policy = 'group' AND a.policy_group = b.policy_group)), false))
+                      a.read_policy = 'shared'
+                      OR (a.read_policy = 'group' AND a.policy_group = coalesce(b.policy_group, card.policy_group))), false))
               END
         OFFSET 0
     ) c
@@ -55,7 +58,7 @@ FROM memories o LEFT JOIN LATERAL (
 ) n ON true
 WHERE o.id = ANY (:ids::bytea[] || ARRAY(
       SELECT id::bytea FROM memories WHERE former_ids && :ids::bytea[] AND former_ids IS NOT NULL))
-  AND (o.superseded_by IS NULL OR (coalesce(o.source_id, '') NOT LIKE 'abandoned:%' AND (
+  AND (o.superseded_by IS NULL OR (coalesce(o.source_id, '') NOT LIKE ALL (ARRAY['abandoned:%', 'past:%']) AND (
       o.corrected OR o.replaced OR (
           n.corrects && o.former_ids AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = o.superseded_by OFFSET 0)))));
 
@@ -70,13 +73,14 @@ WHERE here.are_hidden
    OR EXISTS (SELECT FROM tombstones t WHERE t.memory_id = given.id AND t.cause <> 'supersede' OFFSET 0);
 
 -- name: unnamed
--- Memories that came here superseded by a live one of their agent, oldest first, with that successor.
+-- Memories of this node's agents that came here superseded by a live one of their agent, oldest first, with that successor.
 -- The subquery has the condition of the index `memories_corrections`, so that no larger index is chosen.
 SELECT o.id, o.superseded_by
 FROM (SELECT * FROM memories WHERE superseded_by IS NOT NULL OR corrects IS NOT NULL OFFSET 0) o
 WHERE o.superseded_by IS NOT NULL AND NOT o.corrected AND NOT o.replaced AND o.kind = 'cell'
   AND coalesce(o.source_type, '') NOT IN ('consolidation', 'store-item')
-  AND coalesce(o.source_id, '') NOT LIKE 'abandoned:%'
+  AND coalesce(o.source_id, '') NOT LIKE ALL (ARRAY['abandoned:%', 'past:%'])
+  AND EXISTS (SELECT FROM agents a WHERE a.agent_id = o.agent_id)
   AND EXISTS (SELECT FROM live_rows c
               WHERE c.id = o.superseded_by AND c.id <> o.id AND c.agent_id = o.agent_id
                 AND c.user_id IS NOT DISTINCT FROM o.user_id AND (o.project_id IS NULL OR c.project_id = o.project_id)

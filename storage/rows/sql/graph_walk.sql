@@ -78,7 +78,7 @@ WITH readable AS MATERIALIZED (
     JOIN memories m ON m.id = n.memory_id
     WHERE v.hop = :hop AND m.id <> ALL (:known::bytea[]) AND m.deleted_at IS NULL AND m.visibility <> 'archived'
       AND (m.superseded_by IS NULL OR :filter_as_of IS NOT NULL)
-      AND true_at(m.created_at, m.superseded_at, :filter_as_of)
+      AND true_at(greatest(m.created_at, m.held_from), m.superseded_at, :filter_as_of)
       AND NOT EXISTS (SELECT FROM entity_attributes c JOIN entity_aspects p ON p.id = c.aspect_id
                       WHERE c.id = m.id AND p.entity_id IN (SELECT id FROM visited))
     ORDER BY m.id, v.hop, v.id

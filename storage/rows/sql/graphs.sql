@@ -13,8 +13,8 @@ ON CONFLICT DO NOTHING;
 {readable_graphs};
 
 -- name: owners
--- All agents with a graph.
-SELECT DISTINCT agent_id FROM graphs;
+-- All agents with a graph, also those of other nodes whose claims quote a text.
+SELECT agent_id FROM graphs UNION SELECT agent_id FROM memories WHERE stated_in IS NOT NULL;
 
 -- name: lock_graphs
 -- Lock the graphs of an agent and user until the commit, in order; `is_current` marks that of its project.

@@ -22,7 +22,7 @@ ORDER BY m.created_at DESC, m.first_hlc DESC;
 
 -- name: sample_of_project
 -- Shared memories in id order, which is random.
-SELECT m.id, m.agent_id FROM memories m WHERE {compared} AND m.kind = 'cell' ORDER BY m.id LIMIT :limit;
+SELECT m.id, m.agent_id FROM memories m WHERE {compared} AND m.kind = 'cell' AND m.superseded_by IS NULL ORDER BY m.id LIMIT :limit;
 
 -- name: sample_without_project
 -- The same among the newest memories without a project.

@@ -8,13 +8,15 @@ INSERT INTO memories (
     hash_version, type, tags, who, importance, pinned, visibility, source_type, source_id,
     idempotency_key, expires_at, deleted_at, announced_at, created_at, updated_at, updated_by, origin_node,
     agent_epoch, project_epoch, hlc, first_hlc, words, indexed_chars, original, metadata, sequence, position,
-    dated, superseded_by, superseded_at, restated_at, user_id, corrects, corrected, standing
+    dated, superseded_by, superseded_at, restated_at, user_id, corrects, corrected, standing,
+    held_from, stated_in, stated_as
 ) VALUES (
     :id, :kind, :agent_id, :project_id, :scope_label, :content, :normalized_content, :content_hash,
     :hash_version, :type, :tags, :who, :importance, :pinned, :visibility, :source_type, :source_id,
     :idempotency_key, :expires_at, :deleted_at, :announced_at, :created_at, :updated_at, :updated_by, :origin_node,
     :agent_epoch, :project_epoch, :hlc, :first_hlc, :words::text::tsvector, :indexed_chars, :original, :metadata, :sequence, :position,
-    :dated, :superseded_by, :superseded_at, :restated_at, :user_id, :corrects, :corrected, :standing
+    :dated, :superseded_by, :superseded_at, :restated_at, :user_id, :corrects, :corrected, :standing,
+    :held_from, :stated_in, :stated_as
 ) ON CONFLICT DO NOTHING
 RETURNING id;
 
@@ -244,7 +246,7 @@ UPDATE memories SET
     created_at = :created_at, expires_at = :expires_at, deleted_at = :deleted_at, announced_at = :announced_at, updated_at = :updated_at, updated_by = :updated_by,
     origin_node = :origin_node, agent_epoch = :agent_epoch, project_epoch = :project_epoch, hlc = :hlc,
     source_type = :source_type, source_id = :source_id, metadata = :metadata, sequence = :sequence, position = :position,
-    corrects = :corrects,
+    corrects = :corrects, held_from = :held_from, stated_in = :stated_in, stated_as = :stated_as,
     deleted_cause = CASE WHEN :deleted_at::timestamptz IS NOT NULL THEN deleted_cause END,
     put_hlc = CASE WHEN source_type = 'store-item' AND content = :content AND expires_at IS NOT DISTINCT FROM :expires_at
                     AND metadata::text IS NOT DISTINCT FROM :metadata::json::text THEN coalesce(put_hlc, hlc) END

@@ -51,7 +51,10 @@ WITH admitted AS MATERIALIZED (
         created_at = g.created_at, expires_at = g.expires_at, announced_at = g.announced_at, updated_at = g.updated_at,
         updated_by = g.updated_by, origin_node = g.origin_node, agent_epoch = g.agent_epoch, project_epoch = g.project_epoch,
         hlc = g.hlc, source_type = g.source_type, source_id = g.source_id, metadata = g.metadata, sequence = g.sequence,
-        position = g.position, corrects = g.corrects
+        position = g.position, corrects = g.corrects, held_from = g.held_from, stated_in = g.stated_in, stated_as = g.stated_as,
+        -- The mark of the home takes the place of one that this node has derived.
+        corrected = m.corrected AND g.superseded_by IS NULL, superseded_by = coalesce(g.superseded_by, m.superseded_by),
+        superseded_at = coalesce(g.superseded_at, m.superseded_at)
     FROM inserted g WHERE m.id = g.id AND m.id = ANY (ARRAY(SELECT id::bytea FROM inserted))
     RETURNING m.id
 ), vectors AS (

@@ -34,7 +34,7 @@ SELECT m.id, m.hlc FROM (
     CROSS JOIN LATERAL (
         SELECT id, octet_length(content) AS size FROM memories
         WHERE agent_id = :viewer AND user_key(user_id) = user_key(:user_id) AND standing = w.weight
-          AND deleted_at IS NULL AND true_at(created_at, superseded_at, :as_of)
+          AND deleted_at IS NULL AND true_at(greatest(created_at, held_from), superseded_at, :as_of)
           AND (:with_superseded OR superseded_by IS NULL)
           AND in_repository(metadata, source_type, project_id, visibility, :repository, false) = r.is_here
         ORDER BY created_at DESC LIMIT w.most

@@ -6,7 +6,8 @@ are restored or rolled back, while retention runs. Whenever the mesh is quiet:
 1. every member has the newest version of whatever it wants and a member within its reach holds;
 2. no member holds anything whose removal has reached it, or a member that it has met since;
 3. a member says that it is in step only when it is;
-4. a member is refused only if it went back by more than the time for which deletions are kept.
+4. a member is refused only if it went back by more than the time for which deletions are kept;
+5. members that hold the same memories give the same answer about them `as_of` any earlier time.
 
 The second and the fourth check the argument of `gossip/cores/horizon.py` from both sides.
 """
@@ -16,7 +17,9 @@ from __future__ import annotations
 import random
 from collections import defaultdict
 from dataclasses import dataclass, field, replace
-from itertools import count
+from datetime import datetime
+from itertools import combinations, count
+from typing import Any
 
 import pytest
 import trio
@@ -37,6 +40,7 @@ from tests.support.ageing import (
 )
 from tests.support.erasure_nodes import project, request
 from tests.support.seeds import each_seed
+from tests.support.team import past_of
 
 pytestmark = pytest.mark.slow
 
@@ -63,7 +67,10 @@ class History:
     went_back_to: dict[Member, int] = field(default_factory=dict)
     refused: set[Member] = field(default_factory=set)
     ended: set[MemoryId] = field(default_factory=set)  # removed or corrected by anyone
+    successors: dict[MemoryId, MemoryId] = field(default_factory=dict)  # by a colleague
+    moments: list[datetime] = field(default_factory=list)  # before and after each replacement
     numbers: count[int] = field(default_factory=count)
+    rng_of_checks: random.Random = field(default_factory=lambda: random.Random(0))
 
     @property
     def founder(self) -> Member:
@@ -92,7 +99,7 @@ class History:
         serving = [one for one in self.mesh.running if not one.node.services.lifecycle.not_ready]
         acts = [self.edit, self.correct, self.unshare, self.forget, self.forget, self.erase]
         for member in serving:
-            for act in [self.write, *self.rng.sample(acts, 2)]:
+            for act in [self.write, self.supersede, *self.rng.sample(acts, 2)]:
                 await act(member)
         await self.settle()
 
@@ -132,8 +139,24 @@ class History:
 
     async def correct(self, member: Member) -> None:
         if chosen := await self.choose(member, own=False):
-            await member.write(self.text(member.subject), replaces=(chosen[0],))
-            self.ended.add(chosen[0])
+            await self.replace(member, *chosen)
+
+    async def supersede(self, member: Member) -> None:
+        """Replace a new memory, by one that peers may never get."""
+        old = await member.node.remember(member.agent, self.text(member.subject))
+        self.moments.append(old.created_at)
+        await trio.sleep(0.002)
+        visibility = Visibility.PRIVATE if len(self.moments) % 3 else Visibility.GLOBAL
+        await self.replace(member, old.id, (await member.held())[old.id], visibility=visibility)
+
+    async def replace(self, member: Member, old: MemoryId, held: Held, **options: Any) -> None:
+        text = self.text(member.subject)
+        new = await member.node.remember(member.agent, text, replaces=(old,), **options)
+        self.say(member, "replaces", held.text, "by", text)
+        self.moments.append(new.created_at)
+        self.ended.add(old)
+        if held.agent_id != member.agent.id:
+            self.successors[old] = new.id
 
     async def unshare(self, member: Member) -> None:
         if chosen := await self.choose(member):
@@ -283,8 +306,25 @@ class History:
                 found += self.lacks(member, own, offered)
             if len(group) > 1 and not member.is_in_step:
                 found.append(f"{member} is not in step")
+        if not found:
+            found += await self.differences_in_the_past(stores)
         if not found and not await are_acknowledged(tuple(group)):
             found.append(f"{group} have not acknowledged their deletions")
+        return found
+
+    async def differences_in_the_past(
+        self, stores: dict[Member, dict[MemoryId, Held]]
+    ) -> list[str]:
+        """A colleague's correction counts only on the members that hold it."""
+        found = []
+        for moment in self.rng_of_checks.sample(self.moments, min(4, len(self.moments))):
+            pasts = {each: await past_of(each.node, each.agent, moment) for each in stores}
+            for one, other in combinations(stores, 2):
+                apart = stores[one].keys() ^ stores[other].keys()
+                for key in stores[one].keys() & stores[other].keys():
+                    is_alike = pasts[one].get(key, "untrue") == pasts[other].get(key, "untrue")
+                    if not (is_alike or self.successors.get(key) in apart):
+                        found.append(f"{one} and {other} differ on {stores[one][key].text}")
         return found
 
     async def retire_refused(self) -> None:

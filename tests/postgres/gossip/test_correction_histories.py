@@ -1,4 +1,4 @@
-"""Random histories of a team that corrects itself: all members agree on what is current.
+"""Random histories of a team that corrects itself: all members agree on the present and the past.
 
 A memory is current if it is live and no live memory replaces it, directly or through others.
 `SEED=0-29` runs more histories.
@@ -17,7 +17,7 @@ from storage.errors import NotFound, StateConflict
 from storage.model import Memory
 from tests.support.mesh import NarrowEmbedder, Town, until
 from tests.support.seeds import each_seed
-from tests.support.team import Member, all_find, member, pair
+from tests.support.team import Member, all_find, member, pair, past_of
 
 pytestmark = pytest.mark.slow
 
@@ -52,6 +52,15 @@ class History:
             texts = [each.memory.content for each in self.current()]
             print(step, texts)
             await all_find(self.team, *texts)
+            await until(self.has_one_past, "all members have the same past")
+
+    async def has_one_past(self) -> bool:
+        for fact in self.facts:
+            moment = fact.memory.created_at
+            first, *others = [await past_of(each.node, each.agent, moment) for each in self.team]
+            if any(each != first for each in others):
+                return False
+        return True
 
     async def say(self, *replaced: Fact) -> None:
         who, text = self.rng.choice(self.team), f"staging port {5000 + len(self.facts)}"

@@ -65,7 +65,7 @@ async def test_a_correction_holds_on_every_node_while_it_exists(town):
     await ending.recover(bob.node.context, bob.agent, right.id)
     await all_find(team, RIGHT)
     await modify(bob.node.context, bob.agent, right.id, Changes(tags=("ops",)))
-    newer = await bob.says(NEWER, right)  # withdraws the first correction
+    newer = await bob.says(NEWER, right)
     await all_find(team, NEWER)
 
     late = await member(town, "cy", ann.agent.project_id, ann)
@@ -224,12 +224,12 @@ async def test_no_earlier_version_of_a_users_forgotten_memory_returns_on_any_nod
 
     await bob.node.forget(bob.agent, newer.id)
 
-    async def is_withdrawn():
-        return wrong.id not in await bob.node.live()
+    async def is_ended():
+        marked = "SELECT count(*) FROM memories WHERE superseded_by IS NOT NULL AND NOT corrected"
+        return await bob.node.value(marked) == 1
 
-    await until(is_withdrawn, "ann's node has ended her version")
+    await until(is_ended, "ann's node has ended her version")
     for each in team:
         assert await each.finds() == set()
         assert await each.node.tombstoned(newer.id)
-    assert await bob.finds(superseded=True) == set()
-    assert await ann.finds(superseded=True) == {WRONG}
+        assert await each.finds(superseded=True) == {WRONG}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from datetime import UTC, date, datetime, timedelta
+from datetime import date, datetime, timedelta
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -11,10 +11,8 @@ import pytest
 
 from mnemesh.client import filters
 from node.search import recall as search
-from node.search.mesh.filter_pairs import read_filters, write_filters
 from node.search.query import RecallQuery
 from node.search.recall import recall
-from storage.filters import Filters
 from tests.support.changing_facts import GRAZ, NANTES, NDJSON, found, listed, post, store
 from tests.support.port import Port, port
 from tests.support.services import Edge, edge
@@ -51,12 +49,6 @@ async def test_as_of_answers_from_what_was_true_then(edge: Edge) -> None:
 
 def _raw(memory_id: str) -> bytes:
     return bytes.fromhex(memory_id.replace("-", ""))
-
-
-def test_peers_get_as_of_as_a_filter_that_every_release_knows() -> None:
-    at = datetime(2024, 6, 1, tzinfo=UTC)
-    sent = read_filters(write_filters(Filters(as_of=at)))
-    assert sent == Filters(until=at + timedelta(milliseconds=1))
 
 
 async def test_replaces_is_atomic_repeatable_and_checked(edge: Edge) -> None:

@@ -16,7 +16,7 @@ from node.admin.doctor.graph_audit import audit_graph
 from node.index.residency import Residency
 from node.memory import forget as ending
 from node.memory.modify import Changes, modify
-from node.memory.soft_delete import supersede_rows
+from node.memory.superseding.marks import supersede_rows
 from node.memory.writing.drafts import Draft, prepare
 from node.memory.writing.writer import publish_group, write_group
 from storage.errors import NotFound
@@ -162,7 +162,7 @@ async def test_a_late_publish_of_a_new_row_leaves_a_newer_resident_as_it_is(worl
 async def test_a_superseded_memory_is_not_recalled_after_a_cancelled_refresh(world: World) -> None:
     agent = await world.agent("a1")
     old, new = [await world.store(agent, text) for text in ("rent 900", "rent 950")]
-    await world.db.transact(supersede_rows, world.node, [old], {old.id: new.id}, actor="test")
+    await world.db.transact(supersede_rows, world.context, [old], {old.id: new.id}, actor="test")
     with trio.CancelScope() as scope:
         scope.cancel()
         await world.context.residency.refresh(world.db, [old.id])

@@ -165,9 +165,66 @@ async def test_a_name_may_start_like_a_json_array(served: Edge) -> None:
     assert [each["id"] for each in listed["memories"]] == [wanted["id"]]
 
 
+@pytest.mark.parametrize(
+    ("given", "found"),
+    [
+        ({"tags": {"$in": ["docs", "faq"]}}, {"boiler", "kettle"}),
+        ({"tags": {"$all": ["docs", "old"]}}, {"boiler"}),
+        ({"tags": {"$in": ["docs", "faq"], "$nin": ["old"]}}, {"kettle"}),
+        ({"tags": {"$ne": "docs"}}, {"kettle", "oven"}),
+        ({"type": {"$nin": ["fact"]}}, {"oven"}),
+        ({"who": {"$ne": "Doe, Jo"}}, {"boiler", "oven"}),
+        ({"agent": {"$nin": ["default"]}}, set()),
+        ({"any_tags": ["old", "faq"], "not_who": ["Doe, Jo"]}, {"boiler"}),
+        ({"metadata": {"floor": {"$in": [1, "2"]}}}, {"boiler"}),
+        ({"metadata": {"floor": {"$nin": [1]}}}, {"kettle", "oven"}),
+    ],
+)
+async def test_not_and_one_of_select_the_same_in_every_interface(
+    served: Edge, port: Port, given: dict[str, Any], found: set[str]
+) -> None:
+    for text, fields in {
+        "boiler": {"tags": ["docs", "old"], "metadata": {"floor": 1}},
+        "kettle": {"tags": ["faq"], "who": "Doe, Jo", "metadata": {"floor": 2}},
+        "oven": {"type": "task"},
+    }.items():
+        await served.post("/api/memory/remember", {"content": f"serviced {text}", **fields})
+    query = urlencode({name: json.dumps(value) for name, value in given.items()})
+    async with port.client() as client:
+        answers = {
+            "Python recall": await client.recall("serviced", filters=given),
+            "Python list": await client.list(given),
+            "HTTP list": (await served.get(f"/api/memories?{query}")).json(),
+            "MCP recall": await tool(served, "recall", {"query": "serviced", **given}),
+            "MCP list": await tool(served, "list_memories", given),
+        }
+    for interface, answer in answers.items():
+        assert {*re.findall(r"serviced (\w+)", repr(answer))} == found, interface
+
+
+@pytest.mark.parametrize(
+    ("given", "error"),
+    [
+        ({"tags": {"$regex": "d"}}, "the known ones are $eq, $in, $ne, $nin, $all"),
+        ({"tags": {"docs": True}}, "the known ones are"),
+        ({"tags": {}}, "tags has no operator"),
+        ({"type": {"$in": []}}, "needs at least one value"),
+        ({"tags": {"$nin": ["a"]}, "not_tags": ["b"]}, "repeats the filter not_tags"),
+        ({"metadata": {"floor": {"$like": 1}}}, "$lte, $in, $nin"),
+        ({"metadata": {"floor": {"$in": 1}}}, "needs a list after $in"),
+    ],
+)
+async def test_an_operator_that_cannot_work_is_refused(
+    served: Edge, given: dict[str, Any], error: str
+) -> None:
+    answer = await served.post("/api/memory/recall", {"query": "soup", "filters": given})
+    assert answer.status_code == 400
+    assert error in answer.json()["error"]
+
+
 async def test_other_nodes_get_every_filter(expected: Filters) -> None:
     """They answer with the shared memories of one project, and so need neither condition."""
-    sent = replace(expected.ending_at_as_of(), projects=frozenset(), visibility=None)
+    sent = replace(expected, projects=frozenset(), visibility=None)
     assert read_filters(write_filters(expected)) == sent
 
 
@@ -176,7 +233,8 @@ async def test_a_deletion_takes_every_filter_for_own_memories(
     served: Edge, expected: Filters, received: list[Filters], command: str
 ) -> None:
     await done(served, command, "--dry-run", *options(OWN_NAMES))
-    assert set(received) == {replace(expected, agents=frozenset(), kinds=frozenset(), as_of=None)}
+    of_hits = dict.fromkeys(("agents", "not_agents", "kinds"), frozenset())
+    assert set(received) == {replace(expected, **of_hits, as_of=None)}
 
 
 def test_the_map_has_every_filter_for_own_memories() -> None:

@@ -94,6 +94,11 @@ def a_filter(rng: random.Random) -> Filters:
         types=some(rng, ["fact", "decision", "none"]),
         tags=some(rng, TAGS),
         who=some(rng, ["eve", "bob"]),
+        any_tags=maybe(some(rng, TAGS)) or frozenset(),
+        not_tags=maybe(some(rng, TAGS)) or frozenset(),
+        not_types=maybe(some(rng, ["fact", "none"])) or frozenset(),
+        not_who=maybe(some(rng, ["eve", "bob"])) or frozenset(),
+        not_agents=maybe(some(rng, AGENTS)) or frozenset(),
         since=maybe(near_start(rng)),
         until=maybe(near_start(rng)),
         importance_min=maybe(rng.choice([0.0, 0.1, 0.3, 0.7])),
@@ -111,7 +116,9 @@ def a_filter(rng: random.Random) -> Filters:
 
 def a_condition(rng: random.Random) -> Any:
     """A value that must be equal, or a comparison with one."""
-    comparison = rng.choice([None, "$ne", "$gt", "$gte", "$lt", "$lte"])
+    comparison = rng.choice([None, "$ne", "$gt", "$gte", "$lt", "$lte", "$in", "$nin"])
+    if comparison in ("$in", "$nin"):
+        return {comparison: rng.sample(VALUES, 3)}
     if comparison in (None, "$ne"):
         value = rng.choice(VALUES)
         return {"$ne": value} if comparison else value

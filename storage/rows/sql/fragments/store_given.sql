@@ -6,14 +6,14 @@ added AS (
         idempotency_key, expires_at, announced_at, created_at, updated_at, updated_by, origin_node,
         agent_epoch, project_epoch, hlc, first_hlc, words, indexed_chars, request_digest,
         original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at, user_id,
-        corrects, standing
+        corrects, held_from, stated_in, stated_as, standing
     )
     SELECT id, kind, agent_id, project_id, scope_label, content, normalized_content, content_hash,
            hash_version, type, tags, who, importance, pinned, visibility, source_type, source_id,
            idempotency_key, expires_at, announced_at, created_at, updated_at, updated_by, origin_node,
            agent_epoch, project_epoch, hlc, hlc, words::tsvector, indexed_chars, request_digest,
            original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at, user_id,
-           corrects, (:weights::smallint[])[array_position(:standing::bytea[], g.id::bytea)]
+           corrects, held_from, stated_in, stated_as, (:weights::smallint[])[array_position(:standing::bytea[], g.id::bytea)]
     FROM given g
     WHERE :as_variants::boolean OR g.source_id IS NOT NULL OR NOT EXISTS (
         -- IS NOT DISTINCT FROM keeps the planner from choosing the index of agents.

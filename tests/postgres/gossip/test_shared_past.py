@@ -1,0 +1,150 @@
+"""Every node has the same past, and a group reads its members on every node."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from node.memory import forget as ending
+from node.memory.modify import Changes, modify
+from node.search.mesh.recall import recall_mesh
+from node.search.query import RecallQuery
+from storage.filters import Filters
+from storage.model import ReadPolicy, Visibility
+from tests.support.mesh import FAST, until
+from tests.support.team import Member, all_find, member, pair
+
+pytestmark = pytest.mark.slow
+
+OLD = "staging uses port 5432"
+NEW = "staging uses port 6543"
+THIRD = "staging uses port 7654"
+
+
+def day(year: int) -> datetime:
+    return datetime(year, 1, 1, tzinfo=UTC)
+
+
+def in_year(year: int) -> dict:
+    return {"superseded": True, "filters": Filters(as_of=day(year))}
+
+
+async def all_found(members, year, *texts):
+    for each in members:
+
+        async def found(each=each):
+            return await each.finds(**in_year(year)) == {*texts}
+
+        await until(found, f"{each.node.name} finds {texts} in {year}")
+
+
+async def asks(who, **options):
+    query = RecallQuery(query="staging port", agent=who.agent, **options)
+    found = await recall_mesh(who.node.searching, who.node.mesh, query, auto=False)
+    return {hit.memory.content for hit in found.hits}
+
+
+@pytest.mark.parametrize("visibility", [Visibility.GLOBAL, Visibility.PRIVATE])
+async def test_peers_keep_what_its_author_has_replaced(town, visibility):
+    team = ann, bob = await pair(town)
+    old = await ann.says(OLD, created_at=day(2020))
+    await all_find(team, OLD)
+    new = await ann.says(NEW, old, created_at=day(2022), visibility=visibility)
+    present = [NEW] if visibility is Visibility.GLOBAL else []
+    late = await member(town, "cy", ann.agent.project_id, ann)
+    await all_found([ann, bob, late], 2021, OLD)
+    await all_find([bob, late], *present)
+    await all_found([bob, late], 2023, *present)
+    await bob.restart()
+    await all_found([bob], 2021, OLD)
+
+    await ending.soft_delete(ann.node.context, ann.agent, [new.id])
+    await all_find([ann, bob, late], OLD)
+
+
+@pytest.mark.parametrize("removal", ["forget", "delete", "hide"])
+async def test_a_removal_reaches_a_superseded_copy(town, removal):
+    team = ann, bob = await pair(town)
+    old = await ann.says(OLD, created_at=day(2020))
+    await ann.says(NEW, old, created_at=day(2022))
+    await all_found(team, 2021, OLD)
+    if removal == "forget":
+        await ann.node.forget(ann.agent, old.id)
+    elif removal == "delete":
+        await ending.soft_delete(ann.node.context, ann.agent, [old.id])
+    else:
+        await modify(ann.node.context, ann.agent, old.id, Changes(visibility=Visibility.PRIVATE))
+
+    async def is_gone():
+        return not await bob.node.has(old.id)
+
+    await until(is_gone, "the copy is gone")
+    await all_find(team, NEW)
+
+
+async def test_a_correction_that_is_replaced_still_ends_what_it_corrected(town):
+    team = ann, bob = await pair(town)
+    old = await ann.says(OLD, created_at=day(2020))
+    await all_find(team, OLD)
+    new = await bob.says(NEW, old, created_at=day(2022))
+    await bob.says(THIRD, new, created_at=day(2024))
+    await all_find(team, THIRD)
+    await all_found(team, 2021, OLD)
+    await all_found(team, 2023, NEW)
+
+
+async def test_a_node_without_copies_asks_for_the_past(town):
+    ann, bob = await pair(town, replace(FAST, keep_all=0))
+    old = await ann.says(OLD, created_at=day(2020))
+    await ann.says(NEW, old, created_at=day(2022))
+    assert await asks(bob) == {NEW}
+    assert await asks(bob, **in_year(2021)) == {OLD}
+    assert await asks(bob, **in_year(2023)) == {NEW}
+    assert await asks(bob, superseded=True) == {OLD, NEW}
+
+
+async def in_group(host, name, group):
+    agent = await host.node.services.registry.put(
+        name, read_policy=ReadPolicy.GROUP, policy_group=group, project_id=host.agent.project_id
+    )
+    return Member(host.node, agent)
+
+
+async def test_a_group_reads_its_members_on_other_nodes_and_nobody_else(town):
+    ann, bob = await pair(town)
+    faq = await in_group(ann, "faq", "public")
+    support = await in_group(bob, "support", "public")
+    old = await faq.says(OLD)
+    await ann.says(THIRD)
+    await all_find([bob], OLD, THIRD)
+    await all_find([support], OLD)
+    assert await asks(support) == {OLD}
+
+    await support.says(NEW, old)
+    await all_find([faq, support], NEW)
+
+    faq = await in_group(ann, "faq", "internal")
+    await faq.says("staging uses port 1")
+    await all_find([faq], OLD, "staging uses port 1")
+
+    async def has_left():
+        return faq.agent.id not in bob.node.services.agents.viewer(support.agent).group
+
+    await until(has_left, "the new group is known")
+    assert await support.finds(superseded=True) == {NEW}
+
+
+async def test_a_group_asks_for_the_hits_of_its_members(town):
+    ann, bob = await pair(town, replace(FAST, keep_all=0))
+    faq = await in_group(ann, "faq", "public")
+    support = await in_group(bob, "support", "public")
+    await ann.node.remember_many(ann.agent, [f"staging port {number}" for number in range(80)])
+    old = await faq.says(f"{OLD}, says the handbook for customers")
+
+    async def is_found():
+        return await asks(support) == {old.content}
+
+    await until(is_found, "the group's hit is not crowded out")
+    assert (await support.says(NEW, old)).corrects == (old.id,)

@@ -29,6 +29,7 @@ NAMES: Final = {
     "sessions": "appends next to batches, a context next to a recall, and the hook (1 minute)",
     "retention": "chats while a new TTL deletes half of all turns: [FOLDER] (45 minutes)",
     "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
+    "past": "importing --size commits of a repository, and recalls beside that past (3 minutes)",
     "backup": "encrypted backups, restores and erasures next to plain ones (30 minutes)",
     "erasures": "the disk space that each of --size erasures keeps on two nodes (3 minutes)",
     "index": "graph next to scan, and the node's choice; FOLDER is a .npy of vectors (10 minutes)",

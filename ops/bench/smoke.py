@@ -64,6 +64,7 @@ SMALLEST: Final = {
     "sessions": ["--size 200"],
     "retention": ["--size 2000"],
     "import": ["--size 20000"],
+    "past": ["--size 30"],
     "backup": ["--size 1000"],
     "erasures": ["--size 2"],
     "index": ["--size 1000"],

@@ -183,12 +183,12 @@ async def test_a_name_may_start_like_a_json_array(served: Edge) -> None:
 async def test_not_and_one_of_select_the_same_in_every_interface(
     served: Edge, port: Port, given: dict[str, Any], found: set[str]
 ) -> None:
-    for text, fields in {
+    for text, labels in {
         "boiler": {"tags": ["docs", "old"], "metadata": {"floor": 1}},
         "kettle": {"tags": ["faq"], "who": "Doe, Jo", "metadata": {"floor": 2}},
         "oven": {"type": "task"},
     }.items():
-        await served.post("/api/memory/remember", {"content": f"serviced {text}", **fields})
+        await served.post("/api/memory/remember", {"content": f"serviced {text}", **labels})
     query = urlencode({name: json.dumps(value) for name, value in given.items()})
     async with port.client() as client:
         answers = {

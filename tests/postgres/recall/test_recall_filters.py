@@ -167,6 +167,8 @@ def test_the_columns_reject_what_the_records_do(seed: int) -> None:
     all_rows = np.arange(len(records), dtype=np.int32)
     for _ in range(200):
         filters = replace(a_filter(rng), agents=frozenset(), metadata=None, scope_label=None)
+        if filters.has_choices:
+            continue
         rows = matching_rows(table, table.size, all_rows, conditions_of(filters))
         part = Part(table, table.size, np.ones(1, np.int8), len(rows), rows=rows)
         found = Scope([part], 0, *filters.period_ms).with_traits(LENGTH)

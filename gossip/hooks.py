@@ -14,7 +14,7 @@ from erasure.erasure_context import Count
 from erasure.user_holdings import SpooledUser
 from gossip.cores.profile import AgentInterest, Subscription
 from gossip.wire.first_contact import Check, Redeem, Reply
-from gossip.wire.messages import Ask, SubjectAsk
+from gossip.wire.messages import Ask, SubjectAsk, WireEnding
 from storage.model import Hlc, Memory, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows.memory.memories import StoredMemory
@@ -24,9 +24,17 @@ StoredHook: TypeAlias = Callable[[Sequence[StoredMemory]], Awaitable[None]]
 ForgottenHook: TypeAlias = Callable[[Sequence[MemoryId]], Awaitable[None]]
 DeliverHook: TypeAlias = Callable[[Tx, Sequence["Announced"]], Awaitable[object]]
 InterestSource: TypeAlias = Callable[[ProjectId], Awaitable["LocalInterests | None"]]
-SharedSearch: TypeAlias = Callable[[Ask], Awaitable[Mapping[MemoryId, Sequence[float]]]]
-"""Returns the hits, best first, each with what its neighbours add to its score."""
+SharedSearch: TypeAlias = Callable[[Ask], Awaitable[Mapping[MemoryId, "SharedHit"]]]
+"""Returns the hits, best first."""
 SubjectSearch: TypeAlias = Callable[[SubjectAsk, Collection[ProjectId | None]], Awaitable[bytes]]
+
+
+class SharedHit(msgspec.Struct, frozen=True):
+    """What a peer cannot tell from the memory of a hit."""
+
+    context: Sequence[float] = ()
+    """What its neighbours add to its score."""
+    endings: tuple[WireEnding, ...] = ()
 
 
 class Announced(msgspec.Struct, frozen=True, eq=False):

@@ -7,7 +7,7 @@ when it is read for the reply.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import trio
@@ -16,6 +16,7 @@ from gossip.cores.merge_hits import pack_context
 from gossip.drivers.copies.diff_signing import encode_diff
 from gossip.drivers.links.channel import PeerChannel
 from gossip.drivers.links.pending_replies import Calls
+from gossip.hooks import SharedHit
 from gossip.members import Members
 from gossip.questions.remote_hits import run_inline_or_in_thread
 from gossip.replica import Replica
@@ -24,7 +25,7 @@ from gossip.wire.field_limits import MAX_CHUNK
 from gossip.wire.messages import Ask, Tell, TellStatus, WireHit
 from storage.errors import InvalidInput, MnemeshError
 from storage.identity import records
-from storage.model import ProjectId
+from storage.model import MemoryId, ProjectId
 from storage.rows.mesh import shared_rows
 from storage.rows.mesh.shared_rows import SharedMemory
 
@@ -81,16 +82,16 @@ async def _search(replica: Replica, asked: Ask) -> Tell:
     rows = await replica.db.read_committed(
         shared_rows.for_reply, found, asked.project, replica.model, now
     )
-    contexts = [pack_context(found[row.memory.id]) for row in rows]
-    hits = await run_inline_or_in_thread(
-        len(rows), _wire_hits, replica, asked.project, rows, contexts
-    )
+    hits = await run_inline_or_in_thread(len(rows), _wire_hits, replica, asked.project, rows, found)
     kept = _fitting(hits)
     return Tell(asked.question, TellStatus.OK, kept, omitted=len(hits) - len(kept))
 
 
 def _wire_hits(
-    replica: Replica, project: ProjectId, rows: Sequence[SharedMemory], contexts: Sequence[bytes]
+    replica: Replica,
+    project: ProjectId,
+    rows: Sequence[SharedMemory],
+    found: Mapping[MemoryId, SharedHit],
 ) -> list[WireHit]:
     """The memories as signed diffs; those of local agents are signed again.
 
@@ -98,7 +99,7 @@ def _wire_hits(
     only its hash.
     """
     hits = []
-    for (memory, vector, body, sig), context in zip(rows, contexts, strict=True):
+    for memory, vector, body, sig in rows:
         if body is None or sig is None:
             body = encode_diff(
                 memory,
@@ -115,7 +116,9 @@ def _wire_hits(
             key = replica.node.keys.agent(memory.agent_id)
             sig = b"" if key is None else records.sign(key, records.DOMAIN_DIFF, body)
         text = memory.content.encode()
-        hits.append(WireHit(body, sig, b"" if text in body else text, context))
+        hit = found[memory.id]
+        context = pack_context(hit.context)
+        hits.append(WireHit(body, sig, b"" if text in body else text, context, hit.endings))
     return hits
 
 
@@ -124,7 +127,8 @@ def _fitting(hits: Sequence[WireHit]) -> tuple[WireHit, ...]:
     room = PAGE_BYTES
     kept = []
     for hit in hits:
-        size = len(hit.body) + len(hit.sig) + len(hit.text) + len(hit.context) + 3 * ITEM_BYTES
+        size = len(hit.body) + len(hit.sig) + len(hit.text) + len(hit.context) + 4 * ITEM_BYTES
+        size += sum(len(each.fact.encode()) + 4 * ITEM_BYTES for each in hit.endings)
         if size <= room and len(hit.text) <= MAX_CHUNK:
             kept.append(hit)
             room -= size

@@ -26,7 +26,7 @@ from gossip.drivers.copies.inbound import (
     verify_diff,
 )
 from gossip.replica import Replica
-from gossip.wire.messages import Tell, WireHit
+from gossip.wire.messages import Tell, WireEnding, WireHit
 from storage.model import EPOCH, AgentId, NodeId, ProjectId, Resident, Scope, ScopeKind
 from storage.rows.mesh import shared_rows
 from storage.rows.mesh.shared_rows import RemoteVersion
@@ -77,6 +77,7 @@ class RemoteRecord(msgspec.Struct, frozen=True, eq=False):
     resident: Resident  # the memory in the in-memory index's compact form
     home: NodeId
     inbound: Inbound  # the record as received, with its signature and vector
+    endings: tuple[WireEnding, ...] = ()  # its outdated facts, according to the member
 
 
 def decode_hits(
@@ -118,7 +119,7 @@ def _open(
         memory.hlc,
         memory.searched_text,
         _cosine(replica, question, inbound),
-        RemoteRecord(resident, memory.origin_node, inbound),
+        RemoteRecord(resident, memory.origin_node, inbound, hit.endings),
         verified=bool(hit.sig),
         context=unpack_context(hit.context),
     )

@@ -24,6 +24,8 @@ from gossip.wire.field_limits import (
     MAX_CERTIFICATE,
     MAX_CHUNK,
     MAX_CIRCUIT_CHUNK,
+    MAX_ENDINGS,
+    MAX_FACT,
     MAX_FOUND,
     MAX_PROFILE,
     MAX_PROJECTS,
@@ -553,6 +555,14 @@ class TellStatus(StrEnum):
     ERROR = "error"  # its search failed
 
 
+class WireEnding(_Fields, frozen=True):
+    """A fact in a hit that no longer holds."""
+
+    fact: Annotated[str, Meta(max_length=MAX_FACT)]
+    since: Annotated[str, Meta(max_length=10)]  # a year, month or day
+    is_replaced: bool  # false if its time has run out
+
+
 class WireHit(_Fields, frozen=True):
     """A search hit: the diff of a memory, with its agent's signature if that is still stored."""
 
@@ -561,6 +571,7 @@ class WireHit(_Fields, frozen=True):
     text: Annotated[bytes, Meta(max_length=MAX_CHUNK)]  # UTF-8, if `body` only refers to it
     # what the hit's neighbours add to its score: see `pack_context`
     context: Annotated[bytes, Meta(max_length=8)] = b""
+    endings: Annotated[tuple[WireEnding, ...], Meta(max_length=MAX_ENDINGS)] = ()
 
 
 class Tell(_Fields, frozen=True, tag=63):

@@ -207,9 +207,13 @@ class BlockingProject:
     def __repr__(self) -> str:
         return f"BlockingProject(name={self.name!r}, id={self.id!r})"
 
-    def agent(self, name: str, *, description: str | None = None) -> BlockingClient:
+    def agent(
+        self, name: str, *, description: str | None = None, group: str | None = None
+    ) -> BlockingClient:
         """See `Project.agent`."""
-        agent = self._call(lambda project: project.agent(name, description=description))
+        agent = self._call(
+            lambda project: project.agent(name, description=description, group=group)
+        )
         return _View(self._client, agent)
 
     def invite(

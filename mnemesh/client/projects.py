@@ -64,7 +64,9 @@ class Project(Generic[C]):
     def __repr__(self) -> str:
         return f"Project(name={self.name!r}, id={self.id!r})"
 
-    async def agent(self, name: str, *, description: str | None = None) -> C:
+    async def agent(
+        self, name: str, *, description: str | None = None, group: str | None = None
+    ) -> C:
         """A client for the agent with this name, which reads its colleagues and shares with them.
 
         The agent is created on this node if it does not exist, and starts again if it has retired.
@@ -72,6 +74,7 @@ class Project(Generic[C]):
         closing. Creating or changing an agent needs the permission `admin`.
 
         `description`: the subjects that concern the agent, which a `watch` delivers by default.
+        `group`: from now on, the agent reads only the colleagues in this group, on any node.
 
         Raises Refused with the code `conflict` for an agent of another project.
         """
@@ -83,17 +86,19 @@ class Project(Generic[C]):
             if error.code not in _ABSENT:
                 raise
             known = None
-        if known is None or not self._is_ready(known, description):
-            keeps_group = known is not None and known.read_policy == "group"
+        if known is None or not self._is_ready(known, description, group):
+            if group is None and known is not None and known.read_policy == "group":
+                group = known.policy_group
             known = await self._api.put_agent(
                 name if known is None else known.name,
                 description=description,
                 project=self.id,
-                read_policy=None if keeps_group else "shared",
+                read_policy="shared" if group is None else "group",
+                policy_group=group,
             )
         return self._client_of(ProjectAgent(uuid.UUID(known.id).bytes, known.name))
 
-    def _is_ready(self, agent: types.AgentInfo, description: str | None) -> bool:
+    def _is_ready(self, agent: types.AgentInfo, description: str | None, group: str | None) -> bool:
         """Whether an agent needs no change. Raises Refused for one of another project."""
         if agent.project_id not in (None, self.id):
             raise Refused(
@@ -103,6 +108,8 @@ class Project(Generic[C]):
                 False,
             )
         reads_colleagues = agent.project_id == self.id and agent.read_policy != "isolated"
+        if group is not None and (agent.read_policy, agent.policy_group) != ("group", group):
+            return False
         return reads_colleagues and description in (None, agent.description)
 
     async def invite(

@@ -13,7 +13,7 @@ from node.contexts.standing import Profile, named_constraints
 from node.contexts.tables import Tables
 from node.search.degraded import CONFLICTS_UNCHECKED, OUTDATED_UNCHECKED
 from node.search.recall import RecallResult
-from node.search.verdicts import verdicts_on
+from node.search.verdicts import NO_VERDICT, Ending, verdicts_on
 from storage.model import MemoryId, Resident
 
 
@@ -72,10 +72,15 @@ class ContextDraft:
         memories = [*memories]
         if as_of is None and not await entries.read_conflicts(memories):
             self.degraded.append(CONFLICTS_UNCHECKED)
-        verdicts = await verdicts_on(entries.context, entries.agent, memories, as_of)
+        verdicts = await verdicts_on(entries.context, self.tables.viewer, memories, as_of)
         if verdicts is None:
             self.degraded.append(OUTDATED_UNCHECKED)
         entries.verdicts.update(verdicts or {})
+        for hit in (hit for found in self.recalls for hit in found.hits):
+            known = entries.verdicts.get(hit.memory.id, NO_VERDICT)
+            if hit.origin and hit.origin.endings and not known.endings:
+                told = (Ending.of_peer(hit.memory.id, each) for each in hit.origin.endings)
+                entries.verdicts[hit.memory.id] = known._replace(endings=tuple(told))
 
     async def first_entries(self) -> list[Entry]:
         """What comes before all else: each constraint once, and then what is pinned."""

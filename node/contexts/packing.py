@@ -145,7 +145,7 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
         """Such as "[outdated since 2026-06-20: city, rent; over since 2026-09-15: trip] "."""
         facts: dict[str, list[str]] = {}
         for each in sorted(self.shown_endings, key=attrgetter("since", "fact")):
-            state = "outdated" if each.successor else "over"  # a trip that is over did take place
+            state = "outdated" if each.is_replaced else "over"  # a trip that is over did take place
             facts.setdefault(f"{state} since {each.since}", []).append(each.fact)
         parts = [
             f"{ending}: {', '.join(dict.fromkeys(named))}".removesuffix(": ")

@@ -18,7 +18,7 @@ from gossip.cores.profile import KnownProfiles
 from gossip.drivers.copies.relay_cache import RelayCache
 from gossip.drivers.links.pending_replies import Calls, RunningQuestion
 from gossip.gossip_context import GossipContext
-from gossip.hooks import Announced, MeshHooks
+from gossip.hooks import Announced, MeshHooks, SharedHit
 from gossip.only_copies import OnlyCopies
 from gossip.questions.digest_pull import MemberDigests
 from gossip.replica import Replica
@@ -536,7 +536,7 @@ class _Parts:
         """Callback: local agents may have moved to another node, as their signed cards state."""
         await follow_cards(self.writing)
 
-    async def _search(self, asked: Ask) -> Mapping[MemoryId, Sequence[float]]:
+    async def _search(self, asked: Ask) -> Mapping[MemoryId, SharedHit]:
         """Callback: a project member sent a search query."""
         return await search_shared(self.search, asked)
 

@@ -8,6 +8,7 @@ from enum import StrEnum
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
+from gossip.wire.messages import WireEnding
 from node.embed.calibration import relevance
 from storage.model import Memory, MemoryId, NodeId, Resident
 from storage.text.terms import text_terms
@@ -47,6 +48,8 @@ class HitOrigin:
     """The peers that returned it; empty for a hit that only this node found."""
     verified: bool = True
     """Whether its agent's signature was checked. A peer may lack it for an old replica."""
+    endings: tuple[WireEnding, ...] = ()
+    """The facts in it that are outdated, according to a peer."""
 
 
 @dataclass(slots=True)  # a frozen one takes four times as long to make

@@ -32,7 +32,8 @@ async def with_verdicts(
     A question about the past keeps its order.
     """
     memories = (hit.memory for hit in found.hits)
-    verdicts = await verdicts_on(context, query.agent, memories, query.as_of)
+    viewer = context.agents.viewer(query.agent)
+    verdicts = await verdicts_on(context, viewer, memories, query.as_of)
     if verdicts is None:
         return replace(found, degraded=(*found.degraded, OUTDATED_UNCHECKED))
     outdated = {key: each for key, each in verdicts.items() if each.endings}

@@ -18,11 +18,12 @@ from typing import Final, NamedTuple, TypeAlias
 
 import trio
 
+from gossip.wire.messages import WireEnding
 from node.search.context import SearchContext
 from storage.conversations import TURN
 from storage.errors import MnemeshError
 from storage.filters import visible
-from storage.model import NO_DETAILS, AgentProfile, MemoryId, Resident, to_ms
+from storage.model import NO_DETAILS, MemoryId, Resident, Viewer, to_ms
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import claim_sources
 from storage.rows.knowledge.claim_sources import StatedClaim, Version
@@ -53,7 +54,14 @@ class Ending(NamedTuple):
     since: CalendarDate
     topics: frozenset[int] = frozenset()
     successor: Version | None = None
-    """What is true instead; None if its time has run out."""
+    """What is true instead, if this node has it."""
+    is_replaced: bool = False
+    """False if its time has run out."""
+
+    @classmethod
+    def of_peer(cls, memory_id: MemoryId, told: WireEnding) -> Ending:
+        """An ending of a memory whose claims are on another node."""
+        return cls(memory_id, told.fact, told.since, is_replaced=told.is_replaced)
 
     def is_in(self, text: str) -> bool:
         """Whether a text that may repeat the claim has two of its topics, or half of them."""
@@ -81,7 +89,7 @@ Verdicts: TypeAlias = dict[MemoryId, Verdict]
 
 async def verdicts_on(
     context: SearchContext,
-    agent: AgentProfile,
+    viewer: Viewer,
     memories: Iterable[Resident],
     as_of: datetime | None,
 ) -> Verdicts | None:
@@ -97,7 +105,6 @@ async def verdicts_on(
     except (MnemeshError, trio.TooSlowError):
         return None
     now = context.now()
-    viewer = context.agents.viewer(agent)
     readable = {
         key: each
         for key, each in versions.items()
@@ -186,7 +193,7 @@ class _Judge:
             return None
         at = next(at for at, x in enumerate(chain) if not _continues(x, claim))
         since = _replaced_since(chain[at - 1], chain[at])
-        return Ending(stated.claim_id, fact, since, topics, newest)
+        return Ending(stated.claim_id, fact, since, topics, newest, is_replaced=True)
 
     def _chain(self, claim: Version) -> list[Version]:
         chain = [claim]

@@ -17,6 +17,7 @@ import trio
 
 from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.questions.remote_hits import RemoteRecord, records_of, without
+from gossip.wire.messages import WireEnding
 from node.search.context import SearchContext
 from node.search.hits import HitOrigin, RecallHit, Source, scored_hit
 from node.search.mesh.corrected_hits import without_corrected
@@ -49,6 +50,8 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
     """By descending score, each with its index in `merged`."""
     contested: Collection[RemoteRecord]
     """Remote hits of which members sent different versions, or a newer one than the local row."""
+    endings: Mapping[MemoryId, tuple[WireEnding, ...]]
+    """What members say is outdated in their hits."""
 
     def depth(self, limit: int) -> int:
         """How many hits an answer of `limit` is made from: all, if rewordings free places."""
@@ -89,7 +92,10 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
         found = self.merged.hits[place]
         if isinstance(found.record, RemoteRecord):
             home = found.record.home
-        hit = replace(hit, origin=HitOrigin(home, self.merged.via[place], found.verified))
+        endings = self.endings.get(hit.memory.id, ())
+        origin = HitOrigin(home, self.merged.via[place], found.verified, endings)
+        outdated = tuple((each.fact, each.since) for each in endings)
+        hit = replace(hit, origin=origin, outdated=outdated)
         known = self.own.get(hit.memory.id)
         if known is None:
             return hit
@@ -194,7 +200,8 @@ def rank(
         scored.append((place, hit))
     scored.sort(key=lambda each: -each[1].score)
     contested = _contested(local_by_id, replies)
-    return MeshRanking(local_by_id, merged, alpha, question, scored, contested)
+    endings = {each.resident.id: each.endings for each in records_of(replies) if each.endings}
+    return MeshRanking(local_by_id, merged, alpha, question, scored, contested, endings)
 
 
 def _contested(

@@ -6,12 +6,15 @@ from datetime import timedelta, timezone
 
 import numpy as np
 
-from gossip.wire.messages import Ask
+from gossip.hooks import SharedHit
+from gossip.wire.field_limits import MAX_ENDINGS, MAX_FACT
+from gossip.wire.messages import Ask, WireEnding
 from node.search.context import SearchContext
 from node.search.mesh.filter_pairs import WITH_SUPERSEDED, read_filters, read_user
 from node.search.prepared_query import PreparedQuery
 from node.search.query import read_question
 from node.search.recall import search_only
+from node.search.verdicts import NO_VERDICT, Verdict, verdicts_on
 from storage.conversations import TURN
 from storage.errors import InvalidInput
 from storage.model import EPOCH, MemoryId, ProjectId, ReadPolicy, Viewer
@@ -34,8 +37,8 @@ def member_of(project: ProjectId, users: UserView = GENERAL) -> Viewer:
     )
 
 
-async def search_shared(context: SearchContext, asked: Ask) -> dict[MemoryId, tuple[float, ...]]:
-    """The best hits that members of the query's project may read, each with its `context`.
+async def search_shared(context: SearchContext, asked: Ask) -> dict[MemoryId, SharedHit]:
+    """The best hits that members of the query's project may read.
 
     Changes neither the access counts of memories nor the in-memory index. Raises InvalidInput.
     """
@@ -66,4 +69,17 @@ async def search_shared(context: SearchContext, asked: Ask) -> dict[MemoryId, tu
         now = (EPOCH + timedelta(milliseconds=asked.now_ms)).astimezone(zone)
         prepared = read_question(context, prepared, asked.text, now)
     deadline_s = min(asked.budget_ms / 1_000, context.settings.recall_deadline_s)
-    return {hit.memory.id: hit.context for hit in await search_only(context, prepared, deadline_s)}
+    hits = await search_only(context, prepared, deadline_s)
+    memories = (hit.memory for hit in hits)
+    verdicts = await verdicts_on(context, prepared.viewer, memories, filters.as_of) or {}
+    return {
+        hit.memory.id: SharedHit(hit.context, _endings(verdicts.get(hit.memory.id, NO_VERDICT)))
+        for hit in hits
+    }
+
+
+def _endings(verdict: Verdict) -> tuple[WireEnding, ...]:
+    return tuple(
+        WireEnding(each.fact[:MAX_FACT], each.since, each.is_replaced)
+        for each in verdict.endings[:MAX_ENDINGS]
+    )

@@ -6,6 +6,8 @@ import { type CallOptions, present } from "./request.js";
 export interface AgentOptions extends CallOptions {
   /** The subjects that concern the agent. */
   description?: string | undefined;
+  /** From now on, the agent reads only the colleagues in this group, on any node. */
+  group?: string | undefined;
 }
 
 export interface InviteOptions extends CallOptions {
@@ -48,13 +50,14 @@ export class Project<Client> {
    */
   async agent(name: string, options: AgentOptions = {}): Promise<Client> {
     if (typeof options !== "object") throw new InvalidArgument("expected options, such as { description }");
-    const { description, signal, ...others } = options;
+    const { description, group, signal, ...others } = options;
     for (const each in others) throw new InvalidArgument(`unknown option: ${each}`);
     const known = await unlessAbsent(this.#api.getAgent({ name }, { signal }));
-    if (known && this.#isReady(known, description)) return this.#clientOf(known.id);
+    if (known && this.#isReady(known, description, group)) return this.#clientOf(known.id);
     // An agent with the policy "group" reads its colleagues already, and keeps that policy.
-    const read_policy = known?.read_policy === "group" ? undefined : "shared";
-    const fields = { name: known?.name ?? name, description, project: this.id, read_policy } as const;
+    const policy_group = group ?? (known?.read_policy === "group" ? known.policy_group : undefined);
+    const read_policy = policy_group == null ? "shared" : "group";
+    const fields = { name: known?.name ?? name, description, project: this.id, read_policy, policy_group } as const;
     return this.#clientOf((await this.#api.putAgent(fields, { signal })).id);
   }
 
@@ -78,13 +81,14 @@ export class Project<Client> {
   }
 
   /** Whether an agent needs no change. Throws for one of another project. */
-  #isReady(agent: types.AgentInfo, description: string | undefined): boolean {
+  #isReady(agent: types.AgentInfo, description: string | undefined, group: string | undefined): boolean {
     if (agent.project_id && agent.project_id !== this.id) {
       const error =
         `the agent ${agent.name} belongs to the project ${agent.project}; ` +
         "choose another name, or move the agent with `api.putAgent`";
       throw new Refused(409, { error, code: "conflict" });
     }
+    if (group !== undefined && (agent.read_policy !== "group" || agent.policy_group !== group)) return false;
     const readsColleagues = agent.project_id === this.id && agent.read_policy !== "isolated";
     const keepsDescription = (description ?? agent.description) === agent.description;
     return readsColleagues && keepsDescription;

@@ -15,6 +15,7 @@ from typing import Any, Final
 import pytest
 from msgspec import structs
 
+from gossip.hooks import SharedHit
 from gossip.questions.question_server import QuestionServer
 from gossip.questions.remote_hits import RemoteRecord, outdated
 from gossip.wire.messages import Ask
@@ -63,10 +64,10 @@ async def test_each_guard_of_access_is_needed_before_the_search_and_the_frame(to
         searched = []
         with pytest.MonkeyPatch.context() as patch:
 
-            async def search(asked: Ask) -> dict[MemoryId, tuple[float, ...]]:
+            async def search(asked: Ask) -> dict[MemoryId, SharedHit]:
                 searched.append(asked)
                 patch.setattr(*losses[loss])
-                return {memory.id: ()}
+                return {memory.id: SharedHit()}
 
             patch.setattr(mesh.replica, "hooks", replace(mesh.replica.hooks, search=search))
             if mutant:
@@ -101,7 +102,7 @@ async def test_each_guard_of_rows_is_needed_in_the_search_and_the_read(
     memory = await there.remember(docker, WORDS)
     await there.remember(docker, f"{WORDS}, says the diary", visibility=Visibility.PRIVATE)
     await there.remember(replace(docker, project_id=None), f"{WORDS} at home")
-    assert await search_shared(there.searching, asked) == {memory.id: ()}
+    assert await search_shared(there.searching, asked) == {memory.id: SharedHit()}
     for guard, other in (
         ("project=project", "project=None"),
         ("NO_AGENT", repr(docker.id)),
@@ -110,8 +111,8 @@ async def test_each_guard_of_rows_is_needed_in_the_search_and_the_read(
             replace_guard(patch, member_of, guard, other)
             assert {*await search_shared(there.searching, asked)} - {memory.id}, guard
 
-    async def stale(_: Ask) -> dict[MemoryId, tuple[float, ...]]:
-        return {memory.id: ()}
+    async def stale(_: Ask) -> dict[MemoryId, SharedHit]:
+        return {memory.id: SharedHit()}
 
     monkeypatch.setattr(mesh.replica, "hooks", replace(mesh.replica.hooks, search=stale))
     query = shared_rows.SQL.for_reply

@@ -2,22 +2,35 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 
+from gossip.drivers.copies import revision
+from node.access.authority import Credential
+from node.access.tokens import Permission
+from node.api.inputs import parse
+from node.api.operation import Call
+from node.contexts.operations.context import context
 from node.memory import forget as ending
 from node.memory.modify import Changes, modify
+from node.memory.operations import writes
 from node.search.mesh.recall import recall_mesh
+from node.search.operations.recall import recall
 from node.search.query import RecallQuery
 from storage.filters import Filters
 from storage.model import ReadPolicy, Visibility
+from storage.rows.memory import memories
 from tests.support.mesh import FAST, until
 from tests.support.team import Member, all_find, member, pair
 
 pytestmark = pytest.mark.slow
 
+MIGRATIONS = Path(__file__).parents[3] / "storage/postgres/migrations"
+ADMIN = Credential("admin", "admin", frozenset(Permission), "all")
 OLD = "staging uses port 5432"
 NEW = "staging uses port 6543"
 THIRD = "staging uses port 7654"
@@ -103,6 +116,82 @@ async def test_a_node_without_copies_asks_for_the_past(town):
     assert await asks(bob, **in_year(2021)) == {OLD}
     assert await asks(bob, **in_year(2023)) == {NEW}
     assert await asks(bob, superseded=True) == {OLD, NEW}
+
+
+async def test_what_an_earlier_release_has_withdrawn_is_shared_again(town):
+    team = ann, bob = await pair(town)
+    old = await ann.says(OLD, created_at=day(2020))
+    await all_find(team, OLD)
+    await bob.node.stop()
+    await ann.says(NEW, old, created_at=day(2022))
+
+    async def withdraw(tx):
+        await revision.withdraw(tx, ann.node.context.node, await memories.by_ids(tx, [old.id]))
+
+    await ann.node.context.publisher.commit(withdraw)
+    await bob.node.start()
+    await all_find(team, NEW)
+    await all_found([bob], 2021)
+
+    migration = next(MIGRATIONS.glob("0108_*.sql")).read_text()
+    await ann.node.rows(re.search(r"UPDATE memories m SET hlc.*?;", migration, re.DOTALL)[0])
+    for each in team:
+        await each.restart()
+    await all_found(team, 2021, OLD)
+    await all_find(team, NEW)
+
+
+async def run(who, operation, **fields):
+    services = who.node.services
+    given = parse(operation.input_type, {"agent_id": who.agent.name, **fields})
+    return await operation.handler(Call(services, services.authority, ADMIN, operation), given)
+
+
+async def states(who, text, at, **claim):
+    place = {"entity": "Harbour", "aspect": "runtime", "claim": "port"}
+    facts = {"apply": True, "claims": [place | claim]}
+    return await run(who, writes.remember, content=text, created_at=at, facts=facts)
+
+
+async def all_mark(members, text, expected, **options):
+    for each in members:
+
+        async def is_marked(each=each):
+            hits = (await run(each, recall, query=text, reach="local", **options)).hits
+            return [hit.outdated for hit in hits if hit.memory.content == text] == [expected]
+
+        await until(is_marked, f"{each.node.name} marks {text!r} with {expected}")
+
+
+async def test_a_text_is_outdated_on_every_node(town):
+    team = ann, bob = await pair(town)
+    await states(ann, OLD, "2020-01-01", value="listens on 5432")
+    await all_mark(team, OLD, ())
+    new = await states(ann, NEW, "2022-01-01", value="moved to 6543", replaces="listens on 5432")
+    await all_mark(team, OLD, (("port", "2022-01-01"),))
+    await all_mark(team, OLD, (), as_of="2021-01-01")
+    await bob.restart()
+    await all_mark([bob], OLD, (("port", "2022-01-01"),))
+
+    await ending.soft_delete(ann.node.context, ann.agent, [new.stored.memory.id])
+    await all_mark(team, OLD, ())
+
+
+async def test_the_hit_of_another_node_says_that_it_is_outdated(town):
+    ann, bob = await pair(town, replace(FAST, keep_all=0))
+    await states(ann, OLD, "2020-01-01", value="listens on 5432")
+    await states(ann, NEW, "2022-01-01", value="moved to 6543", replaces="listens on 5432")
+    hits = (await run(bob, recall, query=OLD, reach="mesh")).hits
+    (old,) = [hit for hit in hits if hit.memory.content == OLD]
+    assert (old.tier, old.outdated) == ("mesh", (("port", "2022-01-01"),))
+    text = (await run(bob, context, query=OLD, reach="mesh")).text
+    assert re.search(rf"\[outdated since 2022-01-01: port\] .*{OLD}", text)
+
+
+async def test_a_text_whose_claim_has_run_out_is_outdated_on_every_node(town):
+    team = ann, _ = await pair(town)
+    await states(ann, OLD, "2020-01-01", value="listens on 5432", holds_until="2021-06-30")
+    await all_mark(team, OLD, (("port", "2021-07-01"),))
 
 
 async def in_group(host, name, group):

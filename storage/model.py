@@ -498,6 +498,11 @@ def id_text(raw: bytes) -> str:
     return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
 
 
+def short_id(text: str) -> str:
+    """The start of an id's text, which the tools of MCP accept in its place."""
+    return text.partition("-")[0]
+
+
 _MARK: Final = r"(?:[^\x00-\u02ff\w]|[\uff9e\uff9f])"
 """Matches all characters that decompose into combining marks, and some symbols."""
 _MANY_MARKS: Final = re.compile(f"(?<!{_MARK}){_MARK}{{32,}}+")

@@ -248,7 +248,7 @@ TABLES: Final = (
     TableRules(
         "watched_memories",
         "unowned",
-        exempt="ids of the memories that a watcher has, until it has been told of their removal",
+        exempt="ids and keyed hashes of what a watcher has, until it is told of their removal",
     ),
     TableRules("tombstones", "unowned", exempt="ids and stamps that refuse late copies"),
     TableRules(

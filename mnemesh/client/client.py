@@ -60,6 +60,7 @@ from mnemesh.client.arguments import (
     user_text,
     wrong_type,
 )
+from mnemesh.client.browsing_calls import BrowsingCalls
 from mnemesh.client.connection import Connection, Destination, Route, SubscriptionState
 from mnemesh.client.conversations import acting_user
 from mnemesh.client.drafts import DraftLike, as_memory_draft
@@ -173,7 +174,7 @@ def _hello(agent: str | None, token: str | None) -> messages.Hello:
     return messages.Hello(messages.VERSION, agent, token)
 
 
-class Client(ItemCalls, SessionCalls):
+class Client(BrowsingCalls, ItemCalls, SessionCalls):
     """The API of a node for one agent. Many tasks of one trio run or event loop can share it."""
 
     def __init__(
@@ -495,17 +496,34 @@ class Client(ItemCalls, SessionCalls):
         found: Recalled = await self._invoke("recall", Recalled, fields)
         return found.answer(asks_mesh=reach not in (None, "local"), with_around=around > 0)
 
-    async def get(self, memory_id: MemoryRef, *, user_id: str | None = None) -> MemoryRecord:
-        """One memory. Raises Refused with code `not_found`."""
-        fields = {"id": id_text(memory_id), "user_id": self._named(user_id)}
+    async def get(
+        self, memory_id: MemoryRef, *, superseded: bool = False, user_id: str | None = None
+    ) -> MemoryRecord:
+        """One memory; with `superseded`, even a replaced one. Raises Refused (`not_found`)."""
+        fields = {
+            "id": id_text(memory_id),
+            "include_superseded": superseded or None,
+            "user_id": self._named(user_id),
+        }
         memory: MemoryRecord = await self._invoke("get", MemoryRecord, fields, is_read=True)
         return memory
 
     async def get_many(
-        self, memory_ids: Iterable[MemoryRef], *, user_id: str | None = None
+        self,
+        memory_ids: Iterable[MemoryRef],
+        *,
+        superseded: bool = False,
+        user_id: str | None = None,
     ) -> FoundMany:
-        """Up to 200 memories by id; those that the agent cannot read are in `missing_ids`."""
-        fields = {"ids": id_texts(memory_ids, "memory_ids"), "user_id": self._named(user_id)}
+        """Up to 200 memories by id; those that the agent cannot read are in `missing_ids`.
+
+        So are those that have been replaced, unless you pass `superseded`.
+        """
+        fields = {
+            "ids": id_texts(memory_ids, "memory_ids"),
+            "include_superseded": superseded or None,
+            "user_id": self._named(user_id),
+        }
         found: FoundMany = await self._invoke("get_many", FoundMany, fields)
         return found
 
@@ -514,6 +532,8 @@ class Client(ItemCalls, SessionCalls):
         filters: FiltersLike | None = None,
         *,
         limit: int = 50,
+        brief: bool = False,
+        max_tokens: int | None = None,
         cursor: str | None = None,
         user_id: str | None = None,
         include_general: bool = True,
@@ -522,12 +542,16 @@ class Client(ItemCalls, SessionCalls):
         """Memories that the agent may read, newest first; a `sequence` or a team's run in order.
 
         `filters`: as for `recall`. `limit`: 1 to 200. `cursor`: from the previous page.
+        `brief`: cut each text to its heading and first words. `max_tokens`: end the page before
+        its texts exceed this budget.
         """
         fields = filter_fields(filters) | {
             "user_id": self._named(user_id, all_users),
             "include_general": None if include_general else False,
             "all_users": all_users or None,
             "limit": in_range(limit, "limit", 1, 200),
+            "brief": brief or None,
+            "max_tokens": max_tokens,
             "cursor": cursor,
         }
         page: ListedPage = await self._invoke("list", ListedPage, fields, is_read=True)

@@ -389,6 +389,8 @@ Importance: TypeAlias = Annotated[float, described(minimum=0, maximum=1)]
 NON_BLANK: Final = {"type": "string", "pattern": "^[^\x00]*[^\\s\ufeff\x00][^\x00]*$"}
 NonBlank: TypeAlias = Annotated[str, described(**NON_BLANK)]
 WHOLE: Final = BeforeValidator(int_if_integral)
+DIGITS: Final = BeforeValidator(_read_digits)
+"""As `WHOLE`, for an integer that a query string may carry."""
 Flag: TypeAlias = Annotated[bool, BeforeValidator(_read_flag)]
 Fraction: TypeAlias = Annotated[
     Annotated[float, Field(ge=0, le=1)] | None, BeforeValidator(_read_number)

@@ -13,6 +13,7 @@ from node.api.operation import Operation
 SUBJECTS: Final = (
     "memory",
     "search",
+    "browsing",
     "agents",
     "contexts",
     "sessions",

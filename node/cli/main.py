@@ -23,6 +23,7 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
         "watch": ("watch",),
         "maps": ("map",),
     },
+    "Looking around": {"browsing": ("overview", "find", "diff", "versions", "news")},
     "Conversations": {
         "sessions": ("context", "session", "profile"),
         "privacy.users": ("user",),

@@ -12,7 +12,7 @@ from typing import Any, Final, Literal
 
 import click
 
-from node.cli.calls import AGENT, CURSOR, Answer, argument, calls, converted, option
+from node.cli.calls import AGENT, CURSOR, Answer, argument, calls, converted, flag, option
 from node.cli.command_group import Failure, NumberRange, agent_option, cursor_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import hit_filter_options, metadata_option, query_filters
@@ -157,7 +157,12 @@ MEMORY_ID: Final = converted(argument("memory_id", metavar="ID"), _checked_id)
 
 
 @click.command(cls=Command)
-@calls(Api.get, id=MEMORY_ID, agent_id=AGENT)
+@calls(
+    Api.get,
+    id=MEMORY_ID,
+    agent_id=AGENT,
+    include_superseded=flag("--superseded", help="Show it even if it has been replaced."),
+)
 def get(row: Answer) -> None:
     """Show one memory with all its fields.
 
@@ -189,6 +194,8 @@ def get(row: Answer) -> None:
     show_default=True,
     help="Memories per page.",
 )
+@click.option("--brief", is_flag=True, help="Cut each text to its heading and first words.")
+@click.option("--max-tokens", type=int, help="End the page before its texts exceed this budget.")
 @cursor_option
 @click.option("--offset", type=click.IntRange(0, 100_000), help="Number of memories to skip.")
 @json_option
@@ -198,6 +205,8 @@ def list_memories(
     agent: str | None,
     by: str | None,
     limit: int,
+    brief: bool,
+    max_tokens: int | None,
     cursor: str | None,
     offset: int | None,
     as_json: bool,
@@ -212,12 +221,15 @@ def list_memories(
       mnemesh list --limit 20
       mnemesh list --by bob
       mnemesh list --metadata status=open
+      mnemesh list --sequence README.md --as-of 2024-06-01
     """
     page = node.call(
         Api.list,
         agent_id=agent or by,
         about=by,
         limit=limit,
+        brief=brief or None,
+        max_tokens=max_tokens,
         cursor=cursor,
         offset=offset,
         **query_filters(filters),

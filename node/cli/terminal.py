@@ -205,8 +205,13 @@ def memory_rows(memories: Iterable[dict[str, Any]]) -> list[tuple[object, ...]]:
 
 
 def created(memory: Mapping[str, Any]) -> str:
-    """A memory's age by `created_at`, the field that lists sort and filter by: `5 minutes ago`."""
-    return f"{age(memory['created_at'])} ago"
+    """A memory's age by `created_at`, the field that lists sort and filter by: `5 minutes ago`.
+
+    A superseded memory also says until when it held.
+    """
+    since = f"{age(memory['created_at'])} ago"
+    ended = memory.get("superseded_at")
+    return f"{since}, until {datetime.fromisoformat(ended).astimezone().date()}" if ended else since
 
 
 def writer(memory: Mapping[str, Any]) -> str:

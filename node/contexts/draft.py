@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 
 from node.contexts.entries import Entries
@@ -14,7 +14,18 @@ from node.contexts.tables import Tables
 from node.search.degraded import CONFLICTS_UNCHECKED, OUTDATED_UNCHECKED
 from node.search.recall import RecallResult
 from node.search.verdicts import verdicts_on
-from storage.model import MemoryId, Resident
+from storage.model import MemoryId, Resident, id_text, short_id
+
+
+def _id_form(
+    wanted: ContextRequest, recalls: Sequence[RecallResult], remote_turns: Sequence[Resident]
+) -> Callable[[MemoryId], str]:
+    """How entries show their ids. A short one cannot name a memory that only a peer stores."""
+    if not wanted.short_ids:
+        return id_text
+    remote = {hit.memory.id for found in recalls for hit in found.hits if hit.tier == "mesh"}
+    remote |= {each.id for each in remote_turns}
+    return lambda each: id_text(each) if each in remote else short_id(id_text(each))
 
 
 class ContextDraft:
@@ -48,8 +59,9 @@ class ContextDraft:
         viewer = context.agents.viewer(entries.agent)
         self.tables = Tables(context, viewer, wanted.filters, queries, given)
         knows_date = wanted.adds_up and bool(wanted.exclude)  # from an earlier context
+        shown_id = _id_form(wanted, recalls, remote_turns) if wanted.with_ids else None
         self.packing = Packing(
-            wanted.max_tokens, wanted.now, with_date=not knows_date, with_ids=wanted.with_ids
+            wanted.max_tokens, wanted.now, with_date=not knows_date, shown_id=shown_id
         )
         self.profile: Profile = {}
         self.omitted: set[MemoryId] = set()

@@ -10,8 +10,8 @@ from __future__ import annotations
 import re
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
-from datetime import UTC, date, datetime
+from collections.abc import Callable, Collection, Iterable, Sequence
+from datetime import UTC, date, datetime, timedelta
 from functools import cached_property
 from hashlib import blake2b
 from itertools import count, pairwise
@@ -24,7 +24,7 @@ import msgspec
 from mnemesh.scrub import TAG
 from node.contexts.tokens import CHARS_PER_TOKEN, count_tokens
 from node.search.verdicts import Ending
-from storage.model import EPOCH, MemoryId, Resident, id_text
+from storage.model import EPOCH, MemoryId, Resident
 from storage.text.quotes import GAP
 
 Section: TypeAlias = Literal["constraints", "profile", "memories", "summary", "recent"]
@@ -116,6 +116,14 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
         """Sorts entries in the order in which they were said."""
         return self.at or EPOCH, self.order
 
+    @property
+    def superseded_at(self) -> datetime | None:
+        """When its memory stopped being true, in a context of an earlier time."""
+        details = self.memory and self.memory.details
+        if details is None or details.superseded_ms is None:
+            return None
+        return EPOCH + timedelta(milliseconds=details.superseded_ms)
+
     def quoting(self, text: str) -> Entry:
         """The entry with this text of its memory, which may be all of it."""
         if text.strip() == self.content.strip():
@@ -197,13 +205,18 @@ class Packing:
     """A context that is being filled. It has at most one entry for each memory."""
 
     def __init__(
-        self, max_tokens: int, now: datetime, *, with_date: bool = True, with_ids: bool = False
+        self,
+        max_tokens: int,
+        now: datetime,
+        *,
+        with_date: bool = True,
+        shown_id: Callable[[MemoryId], str] | None = None,
     ) -> None:
-        """Dates are in the time zone of `now`. `with_ids` shows the id of each entry's memory."""
+        """Dates are in the time zone of `now`. With `shown_id`, each entry starts with its id."""
         self.max_tokens = max_tokens
         self.max_chars: int | None = None
         """A further limit on `text`. It is slow to check, and meant for a few entries."""
-        self._with_ids = with_ids
+        self._shown_id = shown_id
         self._zone = now.tzinfo
         today = f"{now.date()} (UTC)" if now.tzinfo == UTC else now.date()
         self._opening = f"{OPENING} Today is {today}." if with_date else OPENING
@@ -295,8 +308,10 @@ class Packing:
 
     def _line_of(self, entry: Entry) -> _Line:
         text = entry.line
-        if self._with_ids and entry.memory is not None:
-            text = f"- [{id_text(entry.memory.id)}]{text.removeprefix('-')}"
+        if self._shown_id is not None and entry.memory is not None:
+            text = f"- [{self._shown_id(entry.memory.id)}]{text.removeprefix('-')}"
+        if (ended_at := entry.superseded_at) is not None and not (entry.period or entry.endings):
+            text += f" [held until {ended_at.astimezone(self._zone).date()}]"
         day = None if entry.at is None else entry.at.astimezone(self._zone).date()
         if (day, entry.conversation) not in self._group_of:
             self._group_of[day, entry.conversation] = self._new_group(day, entry.conversation)

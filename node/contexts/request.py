@@ -43,6 +43,7 @@ class ContextRequest(msgspec.Struct, frozen=True):
     exclude: Collection[str] = frozenset()
     """The keys of the entries that the model still has."""
     with_ids: bool = False
+    short_ids: bool = False
     session: str | None = None
     with_unassigned: bool = False
     """Whether work in a repository also gets teams' conversations that belong to none."""

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from node.mcp.catalog import CLEARS, TOOLS, WHOLE
-from node.validation import printable_name
+from node.validation import not_allowed, printable_name
 from storage.errors import InvalidInput
 
 MAX_HOST_CHARS: Final = 64
@@ -108,6 +108,16 @@ def _literal(text: str) -> Any:
             return json.loads(json.dumps(ast.literal_eval(text)))
     except (SyntaxError, TypeError, RecursionError, MemoryError) as error:
         raise ValueError("not a literal") from error
+
+
+def take_budget(given: dict[str, Any], default: int) -> int:
+    """Take `max_tokens` from the arguments. Raises InvalidInput."""
+    tokens = given.pop("max_tokens", default)
+    if isinstance(tokens, float) and tokens.is_integer():
+        tokens = int(tokens)
+    if isinstance(tokens, bool) or not isinstance(tokens, int) or tokens < 1:
+        raise not_allowed("max_tokens", "a positive integer", tokens)
+    return tokens
 
 
 def with_host(tool: str, arguments: dict[str, Any], host: str | None) -> dict[str, Any]:

@@ -34,7 +34,13 @@ CLEARS: Final = "clears"
 """Schema keyword of an argument whose empty list or object is a value: it removes what is there."""
 UNOFFERED: Final = "unoffered"
 """Schema keyword of an argument that the node accepts, but does not list."""
-_UNLISTED: Final = ("additionalProperties", WHOLE, CLEARS)
+IDS: Final = "ids"
+"""Schema keyword of a text that may have short ids. Its value is one of the next three."""
+ONE_ID: Final = "one id"
+ID_OR_TEXT: Final = "one id, or a text"
+AMONG_WORDS: Final = "one id, or a text that may have some"
+LIST_VIEWS: Final = ("full", "brief", "overview", "diff", "news")
+_UNLISTED: Final = ("additionalProperties", WHOLE, CLEARS, IDS)
 """Keywords that the node applies but does not list, since Gemini's SDK refuses them."""
 
 
@@ -112,7 +118,7 @@ def _types_only(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 _TAGS: Final = _list(_text(), 32)
 _IMPORTANCE: Final = {"type": "number", "minimum": 0, "maximum": 1}
-_ID: Final = _text("Memory id")
+_ID: Final = _text() | {IDS: ONE_ID}
 _TIME: Final = "ISO 8601 date or time"
 _CURSOR: Final = _text("From the previous page")
 _AS_OF: Final = _text(f"What was true then; {_TIME}")
@@ -130,7 +136,7 @@ MEMORY_FIELDS: Final = {
     "scope": _text("Label to filter by"),
     "ttl_days": _number(1, 36_500, about="Forget after this many days"),
     "created_at": _text(f"When it was true; {_TIME}"),
-    "replaces": _list(_text(), 100, "Ids of memories this supersedes, also colleagues'"),
+    "replaces": _list(_ID, 100, "Ids of memories this supersedes, also colleagues'"),
     "private": {"type": "boolean", "description": "Do not share it"},
     "metadata": _object("Extra key-value data"),
 }
@@ -146,7 +152,7 @@ _EXPLAINED_FILTERS: Final = {
     "tags": _TAGS | {"description": "Must have all"},
     "who": _text() | {WHOLE: True},
     "agent": _text("Stored by"),
-    "sequence": _text("Session or file"),
+    "sequence": _text("Session or file name"),
     "kind": _text("cell, l1, l2 or beacon"),
     "visibility": _text("global or private"),
     "importance_min": _IMPORTANCE,
@@ -248,20 +254,30 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "get_memory",
-        "Read one memory in full.",
+        "Read one memory in full, even a replaced one.",
         {
             "id": _ID,
-            "history": {"type": "boolean", "description": "Include its history"},
+            "history": {"type": "boolean", "description": "Add its versions and events"},
+            "max_tokens": {"type": "integer"},
             "cursor": _CURSOR,
         },
         ("id",),
     ),
     ToolDescription(
         "list_memories",
-        "List memories, newest first; a sequence (a team's whole run) oldest first. "
+        "List memories, newest first; a sequence (a file, a team's run) in order. "
         "Filters as in recall.",
         {
+            "show": _text(
+                "overview: which files, types, tags, authors exist; diff: changes of sequence "
+                "since..until; news: since you last asked",
+                enum=[*LIST_VIEWS],
+            ),
+            "exact": _text("Show lines with this string, as grep -iF"),
+            "include_superseded": {"type": "boolean", "description": "exact: when it came, went"},
+            "contains": _text("Words it must have"),
             **_types_only(FILTERS),
+            "max_tokens": {"type": "integer"},
             "limit": _number(1, 200, 20),
             "cursor": _CURSOR,
         },
@@ -285,7 +301,7 @@ TOOLS: Final = (
     ToolDescription(
         "forget",
         "Permanently delete memories on every node. Ask the user first.",
-        {"ids": _list(_text(), 100, "Memory ids"), "reason": _text("Recorded in the history")},
+        {"ids": _list(_ID, 100), "reason": _text("Recorded in the history")},
         ("ids",),
         writes=True,
         destroys=True,
@@ -311,9 +327,10 @@ TOOLS: Final = (
             "claim": _text("Attribute: city, database, ..."),
             "value": _text("The fact, self-contained"),
             "group": _text(),
-            "replaces": _text("Id or text of the value this supersedes"),
+            "replaces": _text("Id or text of the value this supersedes") | {IDS: ID_OR_TEXT},
             "created_at": _text("When it became true"),
-            "evidence": _text("Its memory's id, or a quote. Keeps a private fact private"),
+            "evidence": _text("Its memory's id, or a quote. Keeps a private fact private")
+            | {IDS: AMONG_WORDS},
         },
         ("entity", "aspect", "claim", "value"),
         writes=True,

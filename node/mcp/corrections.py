@@ -6,14 +6,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from node.access.tokens import Permission
 from node.api.inputs import Input, Replaced, parse
 from node.api.results import as_json
 from node.mcp.memory_views import authorship, shortened, without_empty
 from node.mcp.tool_call import ToolCall
 from node.memory.operations import writes
 from node.memory.operations.results import memory_info
-from storage.model import Memory, id_text
+from storage.model import Memory, id_text, short_id
 from storage.rows.memory import memory_lists
 
 START_TOKENS: Final = 25
@@ -39,7 +38,7 @@ async def confirmation(
     services = call.services
     agent = call.caller(writes.remember)
     rows: list[Memory] = []
-    if Permission.RECALL in call.credential.permissions:
+    if call.may_read:
         viewer = services.agents.viewer(agent)
         rows = await services.db.read_committed(
             memory_lists.visible_by_ids, ids, viewer, services.index.now(), superseded=True
@@ -63,7 +62,7 @@ def _described(call: ToolCall, row: Memory) -> dict[str, Any]:
 def _line(old: Mapping[str, Any], reader: str) -> str:
     if "content" not in old:
         return f"   recorded as a correction of {old['id']}"
-    name = " ".join([old["id"], *authorship(old, reader)])
+    name = " ".join([short_id(old["id"]), *authorship(old, reader)])
     if "still_current" in old:
         return f"   recorded as a correction of {name}, which stays current here: {old['content']}"
     return f"   replaced {name}: {old['content']}"

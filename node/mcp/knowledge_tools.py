@@ -18,7 +18,7 @@ from node.mcp.local_times import local_date
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from storage.content import check_text
 from storage.errors import InvalidInput
-from storage.model import ID_FORM, id_text, iso_time
+from storage.model import ID_FORM, id_text, iso_time, short_id
 from storage.rows.knowledge import derived_memories
 from storage.rows.knowledge.outlines import EntitySummary
 from storage.rows.knowledge.proposals import Proposal
@@ -49,7 +49,7 @@ async def show_knowledge(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     for aspect, claim in found.claims:
         kind = "rule" if claim.kind == "constraint" else "claim"
         place = f"{aspect.name}, {claim.claim_key}"
-        lines.append(f"- {place}: {claim.content} ({kind} {id_text(claim.id)})")
+        lines.append(f"- {place}: {claim.content} ({kind} {short_id(id_text(claim.id))})")
     lines += [
         f"- {each.source_entity_name} {each.dependency_type} {each.target_entity_name}"
         for each in found.links
@@ -136,7 +136,7 @@ async def _versions(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     ]
     lines = [
         f"- {each.status}: {each.content} "
-        f"({local_date(iso_time(each.created_at), call.zone)}; id {id_text(each.id)})"
+        f"({local_date(iso_time(each.created_at), call.zone)}; id {short_id(id_text(each.id))})"
         for each in page.claims[:MAX_VERSIONS]
     ]
     fields: dict[str, Any] = {"entity": page.entity.name, "values": values}

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import tzinfo
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from node.mcp.catalog import MEMORY_FIELDS
 from node.mcp.local_times import local_date
 from storage.conversations import TURN
+from storage.file_names import file_of
+from storage.model import short_id
 from storage.rows.memory.sessions import SUMMARY
 from storage.text.passages import best_passage, is_one_passage, keywords_of, searched_words
 from storage.text.question import Question
@@ -141,48 +143,88 @@ def shortened(text: str, tokens: int) -> str:
     return text[:room].encode("utf-8", "replace")[:room].decode("utf-8", "ignore")
 
 
-def numbered(memories: Iterable[Mapping[str, Any]], reader: str, zone: tzinfo | None) -> list[str]:
-    texts = (as_text(memory, reader, zone) for memory in memories)
-    return [f"{number}. {text}" for number, text in enumerate(texts, 1)]
+class Reader(NamedTuple):
+    """The agent for which a text is written."""
+
+    name: str
+    zone: tzinfo | None
+    whole_ids: Collection[str] = ()
+    """The ids that have no short form for it, such as those of hits from other nodes."""
+
+    def shown(self, memory_id: str) -> str:
+        return memory_id if memory_id in self.whole_ids else short_id(memory_id)
 
 
-def in_detail(memory: Mapping[str, Any], reader: str, zone: tzinfo | None) -> str:
-    """As `as_text`, with a line for the fields that lists leave out."""
+def numbered(memories: Sequence[Mapping[str, Any]], reader: Reader) -> list[str]:
+    """Memories as texts, after a line with the labels that all of them have."""
+    labels = [_labels(memory, reader.name) for memory in memories]
+    shared = []
+    if len(memories) > 1:
+        shared = [one for one in labels[0] if all(one in others for others in labels)]
+    lines = [f"all: {', '.join(shared)}"] if shared else []
+    for number, (memory, own) in enumerate(zip(memories, labels, strict=True), 1):
+        rest = [one for one in own if one not in shared]
+        has_version = _file(memory) is None  # a file's sections are edited in the file
+        lines.append(f"{number}. {_as_text(memory, reader, rest, has_version=has_version)}")
+    return lines
+
+
+def in_detail(memory: Mapping[str, Any], reader: Reader) -> str:
+    """One memory as text, with a line for the fields that lists leave out."""
     details = {name: memory[name] for name in DETAILS if name in memory}
+    if "superseded_by" in details:
+        details["superseded_by"] = reader.shown(details["superseded_by"])
     if memory["importance"] != MEMORY_FIELDS["importance"]["default"]:
         details["importance"] = memory["importance"]
     if "expires_at" in memory:
-        details["expires"] = local_date(memory["expires_at"], zone)
-    text = as_text(memory, reader, zone)
+        details["expires"] = local_date(memory["expires_at"], reader.zone)
+    text = _as_text(memory, reader, _labels(memory, reader.name), has_version=True)
     return f"{text}\n   {json.dumps(details, ensure_ascii=False)}" if details else text
 
 
-def as_text(memory: Mapping[str, Any], reader: str, zone: tzinfo | None) -> str:
-    """A memory as text for `reader`: content, date, type, tags, origin, version and id."""
-    facts = [local_date(memory["created_at"], zone), memory["type"], *memory.get("tags", ())]
+def _file(memory: Mapping[str, Any]) -> str | None:
+    return file_of(memory.get("sequence"), memory.get("source_id"))
+
+
+def _labels(memory: Mapping[str, Any], reader: str) -> list[str]:
+    """A memory's type, tags, author, and file or session."""
+    file = _file(memory)
+    is_plain_section = file is not None and memory["type"] == MEMORY_FIELDS["type"]["default"]
+    labels = [] if is_plain_section else [memory["type"]]
+    labels += [*memory.get("tags", ()), *authorship(memory, reader)]
+    if file is not None:
+        labels.append(file)
+    elif "sequence" in memory:
+        kind = "session" if memory.get("source_type") in (TURN, SUMMARY) else "sequence"
+        labels.append(f"{kind} {memory['sequence']}")
+    return labels
+
+
+def _as_text(
+    memory: Mapping[str, Any], reader: Reader, labels: Sequence[str], *, has_version: bool
+) -> str:
+    """A memory's content, then its date, labels, state, version and id."""
+    facts = [local_date(memory["created_at"], reader.zone), *labels]
     if "claim" in memory:
         facts.insert(0, memory["claim"])
-    facts += authorship(memory, reader)
-    if "sequence" in memory:
-        kind = "session" if memory.get("source_type") in (TURN, SUMMARY) else "sequence"
-        facts.append(f"{kind} {memory['sequence']}")
     if "superseded_at" in memory:
-        facts.append(f"replaced on {local_date(memory['superseded_at'], zone)}")
+        facts.append(f"replaced on {local_date(memory['superseded_at'], reader.zone)}")
     for each in memory.get("outdated", ()):
         facts.append(f"{each['fact']} outdated since {each['since']}".lstrip())
     if "unconfirmed" in memory:
         facts.append("unconfirmed copy")
     if "conflicts_with" in memory:
-        rivals = ", ".join(memory["conflicts_with"])
+        rivals = ", ".join(map(reader.shown, memory["conflicts_with"]))
         facts.append(f"conflicts with {rivals} until one memory replaces them all")
     if "characters" in memory:
         facts.append(_shortening(memory))
-    if "version" in memory and memory.get("agent") == reader and "node" not in memory:
+    is_own = memory.get("agent") == reader.name and "node" not in memory
+    if has_version and is_own and "version" in memory:
         facts.append(f"version {memory['version']}")  # only its author can update it
-    lines = [memory["content"], f"({', '.join(facts)}; id {memory['id']})"]
+    lines = [memory["content"], f"({', '.join(facts)}; id {reader.shown(memory['id'])})"]
     texts = [text for side in SIDES for text in memory.get(side, ())]
     for neighbour, text in zip(memory.get(NEIGHBOURS, ()), texts, strict=True):
-        lines.append(_neighbour_text(neighbour, text, reader))
+        lines.append(_neighbour_text(neighbour, text, reader.name))
     return "\n   ".join(lines)
 
 
@@ -212,5 +254,5 @@ def _shortening(memory: Mapping[str, Any]) -> str:
 def _neighbour_text(neighbour: Mapping[str, Any], text: str, reader: str) -> str:
     label = ", ".join([neighbour["side"], *authorship(neighbour, reader)])
     if "characters" in neighbour:
-        return f"{label}: {text}\n   ({_shortening(neighbour)}; id {neighbour['id']})"
+        return f"{label}: {text}\n   ({_shortening(neighbour)}; id {short_id(neighbour['id'])})"
     return f"{label}: {text}"

@@ -12,6 +12,7 @@ from node.mcp.local_times import local_date
 from node.mcp.tool_call import ToolAnswer, ToolCall, with_ttl_seconds
 from node.sessions.operations.sessions import AppendedTurns, SessionInfo, append_turns, end_session
 from node.sessions.outcome_text import outcome_text
+from storage.model import short_id
 
 
 async def show_context(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
@@ -28,7 +29,7 @@ async def show_profile(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     """The entries of a profile, without its text, which would repeat them."""
     found: UserProfile = await call.run(profile, given)
     lines = [
-        f"- {local_date(each.created_at, call.zone)} [{each.memory_id}] "
+        f"- {local_date(each.created_at, call.zone)} [{short_id(each.memory_id)}] "
         + " ".join(each.content.split())
         for each in found.entries
     ]

@@ -10,6 +10,7 @@ import msgspec
 
 from node.access.authority import Authority, Credential
 from node.access.refusals import AccessDenied
+from node.access.tokens import Permission
 from node.admin.operations.status import status
 from node.api.inputs import int_if_integral, parse
 from node.api.operation import Call, Operation
@@ -18,7 +19,7 @@ from node.services import Services
 from node.validation import not_allowed
 from storage.errors import InvalidInput
 from storage.filters import REPOSITORY
-from storage.model import AgentProfile
+from storage.model import AgentProfile, short_id
 from storage.users import check_user_id
 
 DAY_S: Final = 86_400
@@ -64,6 +65,15 @@ class ToolCall(msgspec.Struct, frozen=True):
         """The zone in which the caller reads dates; None stands for UTC."""
         return None if self.now is None else self.now.tzinfo
 
+    @property
+    def may_read(self) -> bool:
+        """Whether the caller may read memories, and can thus use short ids."""
+        return Permission.RECALL in self.credential.permissions
+
+    def shown_id(self, memory_id: str) -> str:
+        """The id of a memory on this node, as the text of an answer has it."""
+        return short_id(memory_id) if self.may_read else memory_id
+
     def for_user(self, user_id: object) -> ToolCall:
         """The call for the user that a model names. Raises InvalidInput, AccessDenied."""
         if user_id is None:
@@ -95,6 +105,8 @@ class ToolCall(msgspec.Struct, frozen=True):
         fields = operation.input_type.__dataclass_fields__
         if self.now is not None and "now" in fields and not _names_a_moment(given):
             named["now"] = self.now
+        if "short_ids" in fields:
+            named["short_ids"] = True
         if self.repository is not None:
             here = {"repository": self.repository, "include_unassigned": True}
             named |= {name: value for name, value in here.items() if name in fields}
@@ -103,6 +115,12 @@ class ToolCall(msgspec.Struct, frozen=True):
     def caller(self, operation: Operation[Any, Any]) -> AgentProfile:
         """The agent as which the call runs an operation. Raises as `Call.agent`."""
         return self._call(operation).for_user(self.user_id).agent(self.agent)
+
+    def admitted(self, operation: Operation[Any, Any]) -> AgentProfile:
+        """As `caller`, after the checks of a call, but without counting as one."""
+        self._call(operation).admit(calls=0)
+        self._check_agent()
+        return self.caller(operation)
 
     def _call(self, operation: Operation[Any, Any]) -> Call:
         return Call(
@@ -127,9 +145,7 @@ class ToolCall(msgspec.Struct, frozen=True):
         written = {name: given[name] for name in names if name in given}
         if not written:
             return False
-        self._call(operation).admit(calls=0)
-        self._check_agent()
-        scrubbed = await self.services.scrubbing.fields(place_of(self.caller(operation)), written)
+        scrubbed = await self.services.scrubbing.fields(place_of(self.admitted(operation)), written)
         given |= scrubbed
         return bool(scrubbed != written)
 

@@ -18,32 +18,33 @@ from node.admin.operations.status import NodeStatus, ready, status
 from node.agents.operations.agents import agent_identity
 from node.agents.user_guard import UserRequired
 from node.api import problems
-from node.api.inputs import int_if_integral, stated_now
+from node.api.inputs import stated_now
 from node.api.results import as_json
 from node.knowledge.remember_facts import WithFacts
-from node.mcp.arguments import read_arguments
+from node.mcp.arguments import read_arguments, take_budget
 from node.mcp.audience import audience
 from node.mcp.catalog import FILTERS, TOOLS
 from node.mcp.corrections import confirmation
-from node.mcp.cursors import continue_at, read_cursor
+from node.mcp.get_tool import get_memory
 from node.mcp.knowledge_tools import propose_fact, show_knowledge
+from node.mcp.list_tool import PAGE_TOKENS, filter_hints, list_memories
 from node.mcp.local_times import local_time
 from node.mcp.memory_views import (
     HitView,
+    Reader,
     fitting,
     in_detail,
     numbered,
-    shortened,
     shown_fields,
-    without_empty,
 )
 from node.mcp.messages import tool_result
 from node.mcp.session_tools import save_conversation, show_context, show_profile
+from node.mcp.short_ids import with_whole_ids
 from node.mcp.tool_call import ToolAnswer, ToolCall, with_ttl_seconds
 from node.memory.operations import deletion, reads, writes
 from node.memory.operations.deletion import DeletionResult
-from node.memory.operations.reads import HistoryPage, MemoryPage, write_cursor
-from node.memory.operations.results import history_event, hit_info, memory_info, stored_memory
+from node.memory.operations.reads import MemoryPage
+from node.memory.operations.results import hit_info, memory_info, stored_memory
 from node.memory.operations.writes import Outcome
 from node.memory.writing.writer import RememberResult
 from node.search.degraded import warnings
@@ -55,12 +56,7 @@ from storage.errors import InvalidInput
 from storage.model import id_text, iso_time
 from storage.text.question import NO_QUESTION
 
-PAGE_TOKENS: Final = 8_000
-"""Approximate maximum tokens per page of memories, or of one long memory."""
 MAX_TOKENS: Final = 100_000
-MAX_EVENTS: Final = 20
-EVENT_TOKENS: Final = 250
-"""Approximate maximum tokens of a text in a memory's history."""
 MAX_ITEMS: Final = 100
 """Maximum memories per `remember_many` call."""
 
@@ -142,7 +138,8 @@ async def _run(call: ToolCall, name: str, arguments: Mapping[str, Any]) -> ToolA
         raise not_allowed("everywhere", "true or false", everywhere)
     if everywhere:
         call = msgspec.structs.replace(call, repository=None)
-    return await HANDLERS[name](call.for_user(given.pop("user_id", None)), given)
+    call = call.for_user(given.pop("user_id", None))
+    return await HANDLERS[name](call, await with_whole_ids(call, given, tool.full_schema))
 
 
 # --- write ----------------------------------------------------------------------------------------
@@ -191,7 +188,8 @@ async def _update(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     done: writes.Modified = await call.run(writes.modify, given | {"scrub": True})
     memory = shown_fields(as_json(memory_info(call.services, done.memory)))
     (memory,) = fitting([memory], PAGE_TOKENS)
-    text = f"changed\n{in_detail(memory, memory['agent'], call.zone)}"
+    whole_ids = () if call.may_read else (memory["id"],)
+    text = f"changed\n{in_detail(memory, Reader(memory['agent'], call.zone, whole_ids))}"
     return ToolAnswer(memory, text).scrubbed_if(done.is_scrubbed or has_lost_labels)
 
 
@@ -206,7 +204,9 @@ async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     fields = {name: [*map(id_text, each)] for name, each in ids.items()}
     if current := [*map(id_text, done.current_again)]:
         fields["current_again"] = current
-        text += f"\nwhat they had replaced is current again: {', '.join(current)}"
+        text += (
+            f"\nwhat they had replaced is current again: {', '.join(map(call.shown_id, current))}"
+        )
     return ToolAnswer(fields, text)
 
 
@@ -233,7 +233,7 @@ async def _stored(
     names = ("id", "deduped", "merged", "type", "tags", "version")
     fields = {name: found[name] for name in names if name in found}
     replaced, lines = await confirmation(call, draft)
-    heading = f"{'known already' if result.deduped else 'stored'}: {fields['id']}"
+    heading = f"{'known already' if result.deduped else 'stored'}: {call.shown_id(fields['id'])}"
     answer = ToolAnswer(fields | replaced, "\n".join([heading, *lines]))
     return answer.scrubbed_if(result.scrubbed or has_lost_labels)
 
@@ -242,9 +242,7 @@ async def _stored(
 
 
 async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    tokens = int_if_integral(given.pop("max_tokens", 4_000))
-    if isinstance(tokens, bool) or not isinstance(tokens, int) or tokens < 1:
-        raise not_allowed("max_tokens", "a positive integer", tokens)
+    tokens = take_budget(given, 4_000)
     filters = {name: given.pop(name) for name in FILTERS if name in given}
     found: RecallResult = await call.run(recall, given | {"filters": filters})
     tokens = min(tokens, MAX_TOKENS)
@@ -265,69 +263,15 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     lines = [f"rule for {each}" for each in fields.get("constraints", ())]
     if more := len(found.constraints) - len(lines):
         lines.append(f"{more} more rules omitted; the tool knowledge lists them")
-    nothing = "nothing found" + ("; all matches are weak" * found.weak)
-    lines += numbered(kept, call.caller(recall).name, call.zone) or [nothing]
+    remote = {id_text(hit.memory.id) for hit in found.hits if hit.tier == "mesh"}
+    lines += numbered(kept, Reader(call.caller(recall).name, call.zone, remote))
+    if not kept:
+        lines.append("nothing found" + ("; all matches are weak" * found.weak))
+    if not (kept or found.degraded):  # else the database may be what has failed
+        lines += await filter_hints(call, filters)
     if fields["omitted"]:
         lines.append(f"{fields['omitted']} more omitted; raise max_tokens to see them")
     lines += warnings(found.degraded)
-    return ToolAnswer(fields, "\n".join(lines))
-
-
-async def _get(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    """A memory; a long text, and then a long history, continue with a cursor."""
-    with_history = given.pop("history", False)
-    if not isinstance(with_history, bool):
-        raise not_allowed("history", "true or false", with_history)
-    part, offset = read_cursor(given, "text", "history")
-    fields = shown_fields(as_json(memory_info(call.services, await call.run(reads.get, given))))
-    text: str = fields["content"]
-    start = offset if part == "text" else 0
-    fields["content"] = shortened(text[start:], PAGE_TOKENS if part == "text" else EVENT_TOKENS)
-    lines = [in_detail(fields, call.caller(reads.get).name, call.zone)]
-    if fields["content"] != text:
-        fields["characters"] = len(text)
-    if part == "text" and start + len(fields["content"]) < len(text):
-        continue_at(fields, lines, "text", start + len(fields["content"]))
-    elif with_history or part == "history":
-        await _add_history(call, given, offset if part == "history" else 0, fields, lines)
-    return ToolAnswer(fields, "\n".join(lines))
-
-
-async def _add_history(
-    call: ToolCall, given: dict[str, Any], offset: int, fields: dict[str, Any], lines: list[str]
-) -> None:
-    page: HistoryPage = await call.run(
-        reads.history, given | {"offset": offset, "limit": MAX_EVENTS}
-    )
-    fields["history"] = [without_empty(as_json(history_event(event))) for event in page.events]
-    for event in fields["history"]:
-        time = local_time(event["created_at"], call.zone)
-        lines.append(f"{time} {event['event']} by {event['changed_by']}")
-        for name in event.keys() & {"old_content", "new_content"}:
-            if (cut := shortened(event[name], EVENT_TOKENS)) != event[name]:
-                event[name] = f"{cut}… (`mnemesh history` has the whole text)"
-        if "old_content" in event:
-            lines.append(f"   it said: {event['old_content']}")
-        if "reason" in event:
-            lines.append(f"   reason: {event['reason']}")
-    if page.more:
-        continue_at(fields, lines, "history", offset + len(page.events))
-
-
-async def _list(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    wanted = {"limit": 20} | given
-    while True:
-        page: MemoryPage = await call.run(reads.list_, wanted)
-        rows = (shown_fields(as_json(memory_info(call.services, row))) for row in page.rows)
-        kept = fitting(rows, PAGE_TOKENS)
-        if len(kept) == len(page.rows):
-            break
-        wanted["limit"] = len(kept)  # a cursor depends on the order, which the operation chooses
-    fields: dict[str, Any] = {"memories": kept}
-    lines = numbered(kept, call.caller(reads.list_).name, call.zone) or ["no memories"]
-    if page.next is not None:
-        fields["next_cursor"] = write_cursor(page.next)
-        lines.append(f"more with cursor {fields['next_cursor']}")
     return ToolAnswer(fields, "\n".join(lines))
 
 
@@ -362,8 +306,8 @@ HANDLERS: Final[Mapping[str, Callable[[ToolCall, dict[str, Any]], Awaitable[Tool
     "context": show_context,
     "profile": show_profile,
     "save_conversation": save_conversation,
-    "get_memory": _get,
-    "list_memories": _list,
+    "get_memory": get_memory,
+    "list_memories": list_memories,
     "update_memory": _update,
     "forget": _forget,
     "knowledge": show_knowledge,

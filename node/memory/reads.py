@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from functools import partial
 
 from node.index.context import IndexContext
@@ -19,16 +19,22 @@ MAX_EVENTS = 1_000
 EXPORT_PAGE = 500
 
 
-async def get(context: IndexContext, agent: AgentProfile, memory_id: MemoryId) -> Memory:
+async def get(
+    context: IndexContext, agent: AgentProfile, memory_id: MemoryId, *, superseded: bool = False
+) -> Memory:
     """A memory by id; a cold one becomes resident. Raises NotFound, also for an invisible one."""
-    found = await get_many(context, agent, [memory_id])
+    found = await get_many(context, agent, [memory_id], superseded=superseded)
     if not found:
         raise NotFound("memory not found")
     return found[memory_id]
 
 
 async def get_many(
-    context: IndexContext, agent: AgentProfile, memory_ids: Sequence[MemoryId]
+    context: IndexContext,
+    agent: AgentProfile,
+    memory_ids: Sequence[MemoryId],
+    *,
+    superseded: bool = False,
 ) -> dict[MemoryId, Memory]:
     """The memories that the agent may see, by the given ids; cold ones become resident.
 
@@ -36,23 +42,24 @@ async def get_many(
     """
     if not 1 <= len(memory_ids) <= MAX_PAGE:
         raise InvalidInput(f"ids must have 1 to {MAX_PAGE} items")
-    found = await _visible(context, agent, memory_ids)
+    found = await _visible(context, agent, memory_ids, superseded)
     missing = [each for each in memory_ids if each not in found]
     present = await present_ids(context, agent, missing)
     if present != missing:
-        moved = await _visible(context, agent, present)
+        moved = await _visible(context, agent, present, superseded)
         pairs = zip(missing, present, strict=True)
         found |= {asked: moved[now] for asked, now in pairs if now in moved}
     return found
 
 
 async def _visible(
-    context: IndexContext, agent: AgentProfile, memory_ids: Sequence[MemoryId]
+    context: IndexContext, agent: AgentProfile, memory_ids: Sequence[MemoryId], superseded: bool
 ) -> dict[MemoryId, Memory]:
+    viewer = context.agents.viewer(agent)
     rows = await context.db.read_committed(
-        memory_lists.visible_by_ids, memory_ids, context.agents.viewer(agent), context.now()
+        memory_lists.visible_by_ids, memory_ids, viewer, context.now(), superseded=superseded
     )
-    context.residency.want(row.id for row in rows)
+    context.residency.want(row.id for row in rows if row.superseded_by is None)
     return {row.id: row for row in rows}
 
 
@@ -76,10 +83,12 @@ async def page(
     words: Sequence[str] = (),
     after: SortKey | None = None,
     offset: int = 0,
+    count_fitting: Callable[[Sequence[Memory]], int] = len,
 ) -> tuple[list[Memory], SortKey | None]:
     """Up to `limit` memories in the order of `memory_lists.page`, and the next page's `after`.
 
-    That is None if no memory follows. Raises InvalidInput for a limit outside 1 to 200.
+    That is None if no memory follows. `count_fitting` can end the page earlier, after at least one
+    memory. Raises InvalidInput for a limit outside 1 to 200.
     """
     if not 1 <= limit <= MAX_PAGE:
         raise InvalidInput(f"limit must be between 1 and {MAX_PAGE}")
@@ -100,11 +109,12 @@ async def page(
             offset=offset,
             is_conversation=is_conversation,
         )
-        if len(rows) <= limit:
+        size = max(count_fitting(rows[:limit]), 1)
+        if len(rows) <= size:
             return rows, None
-        last = rows[limit - 1]
+        last = rows[size - 1]
         is_by_position = is_sequence and not is_conversation
-        return rows[:limit], last.place_in_sequence if is_by_position else last.place
+        return rows[:size], last.place_in_sequence if is_by_position else last.place
 
     async def is_read_by_time(tx: Tx) -> bool:
         if after is not None:  # a list keeps the order of its first page

@@ -29,6 +29,7 @@ from node.api.inputs import (
 from node.api.operation import Call, operation
 from node.api.results import Omittable, Result, Time
 from node.api.route import MAX_IMPORT, Route
+from node.browsing import plain_names
 from node.contexts.callers import fill
 from node.contexts.draft import ContextDraft
 from node.contexts.entries import Entries
@@ -94,7 +95,8 @@ class ContextInput(Input):
     model still has from earlier contexts; their room is not filled again. With `repository`,
     conversations from other repositories contribute only what the user said about themselves.
     With `include_unassigned`, teams' conversations that belong to no repository count too.
-    `with_ids` begins each entry of the text with the id of its memory, within the budget.
+    `with_ids` begins each entry of the text with the id of its memory, within the budget;
+    `short_ids` shortens those of the memories on this node to 8 digits, which MCP's tools accept.
     `hidden` is for the hooks: the fingerprints of text that they have scrubbed from the prompts.
     `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in
     the zone of `now`, or else in UTC.
@@ -120,6 +122,7 @@ class ContextInput(Input):
     include_unassigned: Flag = False
     exclude: Annotated[list[Name], Field(max_length=MAX_EXCLUDED)] = field(default_factory=list)
     with_ids: Flag = False
+    short_ids: Flag = False
     hidden: Annotated[list[int], Field(max_length=MAX_HIDDEN)] = field(default_factory=list)
 
 
@@ -242,6 +245,9 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         and len(query_words(recall_input.query[:TURN_END_CHARS])) <= MAX_FOLLOW_UP_WORDS
     )
     filters = filters_of(call, agent, recall_input)
+    if filters.sequence is not None:
+        filters = await plain_names.for_search(services.index, agent, filters)
+        recall_input.filters = replace(recall_input.filters, sequence=filters.sequence)
     wanted = ContextRequest(
         recall_input.query,
         given.max_tokens,
@@ -254,6 +260,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         may_follow_up=is_brief or is_for_assistant,
         exclude=frozenset(given.exclude),
         with_ids=given.with_ids,
+        short_ids=given.short_ids,
         session=None if key is None else key.key,
         with_unassigned=filters.unassigned,
     )

@@ -5,8 +5,10 @@ from __future__ import annotations
 import base64
 import re
 import struct
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from itertools import takewhile
 from typing import Annotated, Final, TypeAlias
 
 import msgspec
@@ -19,6 +21,7 @@ from node.api.inputs import (
     EARLIEST,
     MAX_OFFSET,
     AllUsers,
+    Flag,
     Id,
     IncludeGeneral,
     Input,
@@ -33,6 +36,9 @@ from node.api.inputs import (
 from node.api.operation import Call, operation
 from node.api.results import CamelResult, CursorPage, Result, Time
 from node.api.route import Route
+from node.browsing.budget import Budget, load_tokenizer
+from node.browsing.operations.inputs import Tokens, stored_filters
+from node.browsing.texts import in_brief
 from node.memory import reads
 from node.memory.operations.results import (
     HistoryEvent,
@@ -41,7 +47,7 @@ from node.memory.operations.results import (
     memory_info,
     tagged_memory,
 )
-from node.search.operations.recall import HitFilters, resolve_filters
+from node.search.operations.recall import HitFilters
 from node.validation import expected
 from storage.errors import InvalidInput
 from storage.model import Memory, MemoryId, SortKey, id_text, iso_time
@@ -53,6 +59,8 @@ from storage.rows.mesh import deliveries, diffs
 from storage.rows.mesh.deliveries import RecordedDelivery
 
 MAX_DELIVERIES: Final = 200
+FIELD_TOKENS: Final = 40
+"""What a listed memory takes of a budget beside its text: its date, labels and id."""
 _CURSOR: Final = re.compile("[A-Za-z0-9_-]{43}")
 """A memory cursor: 32 bytes in unpadded base64url."""
 _EVENT_CURSOR: Final = re.compile("([0-9]{1,17})-([0-9]{1,9})")
@@ -105,27 +113,32 @@ EventCursor: TypeAlias = Annotated[
 
 @dataclass(slots=True, kw_only=True)
 class GetInput(Input):
-    """One memory by id."""
+    """One memory by id; one that was replaced only with `include_superseded`."""
 
     id: Id
     agent_id: Name | None = None
     user_id: User = None
+    include_superseded: Flag = False
 
 
 @dataclass(slots=True, kw_only=True)
 class GetManyInput(Input):
-    """Memories by id."""
+    """Memories by id; those that were replaced only with `include_superseded`."""
 
     ids: Annotated[list[Id], described(minItems=1, maxItems=reads.MAX_PAGE)]
     agent_id: Name | None = None
     user_id: User = None
     all_users: AllUsers = False
+    include_superseded: bool = False
 
 
 @dataclass(slots=True, kw_only=True)
-class HistoryInput(GetInput):
+class HistoryInput(Input):
     """A page of a memory's history, after a cursor or an offset."""
 
+    id: Id
+    agent_id: Name | None = None
+    user_id: User = None
     cursor: EventCursor | None = None
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
     limit: Annotated[int, clamped(200, 1, 1000)] = 200
@@ -137,6 +150,8 @@ class ListInput(HitFilters):
 
     `repository` leaves out what belongs to other code repositories. `contains` keeps the memories
     whose text has each of its words, in any letter case and also as a part of a longer word.
+    `brief` cuts each `content` to its heading and first words. With `max_tokens`, the page ends
+    before its texts exceed that budget, but has at least one memory.
     """
 
     agent_id: Name | None = None
@@ -146,6 +161,8 @@ class ListInput(HitFilters):
     about: Name | None = None
     repository: Name | None = None
     contains: SearchText = ""
+    brief: Flag = False
+    max_tokens: Tokens | None = None
     cursor: MemoryCursor | None = None
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
     limit: Annotated[int, clamped(50, 1, 200)] = 50
@@ -195,7 +212,9 @@ class MemoryHistory(CursorPage):
 )
 async def get(call: Call, given: GetInput) -> Memory:
     """One memory."""
-    return await reads.get(call.services.index, call.viewer(given.agent_id), given.id)
+    agent = call.viewer(given.agent_id)
+    superseded = given.include_superseded
+    return await reads.get(call.services.index, agent, given.id, superseded=superseded)
 
 
 class FoundMemories(msgspec.Struct, frozen=True):
@@ -222,7 +241,9 @@ def _memories_by_id(call: Call, given: GetManyInput, found: FoundMemories) -> Me
 async def get_many(call: Call, given: GetManyInput) -> FoundMemories:
     """Up to 200 memories by id."""
     ids = list(dict.fromkeys(given.ids))
-    found = await reads.get_many(call.services.index, call.viewer(given.agent_id), ids)
+    agent = call.viewer(given.agent_id)
+    superseded = given.include_superseded
+    found = await reads.get_many(call.services.index, agent, ids, superseded=superseded)
     return FoundMemories(
         [found[each] for each in ids if each in found], [each for each in ids if each not in found]
     )
@@ -293,12 +314,20 @@ async def list_(call: Call, given: ListInput) -> MemoryPage:
     agent = call.viewer(given.agent_id)
     if given.about is not None and given.agent:
         raise InvalidInput("about is given twice")
-    filters = resolve_filters(call, agent, given)
+    filters = await stored_filters(call, agent, given, given.repository)
     if given.about is not None:
         author = call.named_agent(given.about, "about", agent)
         filters = replace(filters, agents=frozenset([author]))
-    if given.repository is not None:
-        filters = replace(filters, repository=given.repository, unassigned=True)
+    if given.max_tokens is not None:
+        await load_tokenizer()
+
+    def count_fitting(rows: Sequence[Memory]) -> int:
+        if given.max_tokens is None:
+            return len(rows)
+        budget = Budget(given.max_tokens)
+        texts = (in_brief(row) if given.brief else row.content for row in rows)
+        return len([*takewhile(lambda text: budget.take(text, FIELD_TOKENS), texts)])
+
     rows, following = await reads.page(
         call.services.index,
         agent,
@@ -307,7 +336,10 @@ async def list_(call: Call, given: ListInput) -> MemoryPage:
         words=given.contains.split(),
         after=given.cursor,
         offset=given.offset,
+        count_fitting=count_fitting,
     )
+    if given.brief:
+        rows = [replace(row, content=in_brief(row)) for row in rows]
     return MemoryPage(rows, following)
 
 

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
 from typing import Annotated, Any, ClassVar, Final
 
+from msgspec import structs
 from pydantic import Field
 
 from node.access.tokens import Permission
@@ -35,6 +36,7 @@ from node.api.inputs import (
 )
 from node.api.operation import Call, count_call, operation
 from node.api.route import Route
+from node.browsing import plain_names
 from node.search import recall as local
 from node.search.conflicts import with_conflicts
 from node.search.degraded import NOT_ASKED, USERS_NOT_ASKED, WENT_BACK
@@ -239,6 +241,9 @@ async def recall(call: Call, given: RecallInput) -> RecallResult:
     query = query_of(call, given)
     if call.services.lifecycle.is_halted:
         return RecallResult((), degraded=(WENT_BACK,))
+    if query.filters.sequence is not None:
+        filters = await plain_names.for_search(call.services.index, query.agent, query.filters)
+        query = structs.replace(query, filters=filters)
     found = await recall_within_reach(call, given, query)
     if query.agent.project_id is None or query.as_of is not None:
         return found

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final
 
@@ -10,6 +11,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from storage.file_order import Place, order_at
 from storage.filters import NO_FILTERS, Filters, arguments
 from storage.model import (
     NO_DETAILS,
@@ -117,12 +119,24 @@ async def page(
 
     The latter is for a sequence that `is_conversation` of several agents. `after` is the `place` of
     the previous page's last row, or its `place_in_sequence` in the order by position. Each text
-    contains all `words`, in any letter case.
+    contains all `words`, in any letter case. The sections of a file at `as_of` have the positions
+    of that time.
     """
+    listed = {
+        "limit": limit,
+        "offset": offset,
+        "words": list(words) or None,
+        **arguments(filters),
+        **viewer_arguments(viewer, now, superseded=filters.as_of is not None),
+    }
     # These conditions have indexes of their own, and sorting their few rows can be the best plan.
     indexed = filters.agents, filters.projects, filters.sequence, filters.source_id, filters.pinned
     in_order = not (any(indexed) or viewer.user_id) and viewer.policy is not ReadPolicy.GROUP
     await tx.execute(SQL.plan_in_index_order if in_order else memories.SQL.plan_for_values)
+    if not is_conversation and (ids := await _earlier_order(tx, viewer, now, filters)):
+        after_place = -1 if after is None else position_at(after.created_at)
+        rows = await tx.fetch(SQL.page_in_order, ids=ids, after_place=after_place, **listed)
+        return [replace(from_row(row), position=row["place"]) for row in rows]
     if filters.sequence is None:
         query = SQL.page
         bounds = _keyset_arguments("before", after)
@@ -134,16 +148,16 @@ async def page(
         bounds = _keyset_arguments("after", after)
         at = bounds.pop("after_at")
         bounds["after_position"] = None if at is None else position_at(at)
-    rows = await tx.fetch(
-        query,
-        **bounds,
-        limit=limit,
-        offset=offset,
-        words=list(words) or None,
-        **arguments(filters),
-        **viewer_arguments(viewer, now, superseded=filters.as_of is not None),
-    )
-    return [from_row(row) for row in rows]
+    return [from_row(row) for row in await tx.fetch(query, **bounds, **listed)]
+
+
+async def _earlier_order(tx: Tx, viewer: Viewer, now: datetime, filters: Filters) -> list[MemoryId]:
+    """The order of a file's sections at `as_of`; empty if their stored positions give it."""
+    if filters.sequence is None or filters.as_of is None:
+        return []
+    reader = viewer_arguments(viewer, now, superseded=True)
+    rows = await tx.fetch(SQL.places, sequence=filters.sequence, **reader)
+    return order_at([Place(*row) for row in rows], filters.as_of)
 
 
 async def export_page(

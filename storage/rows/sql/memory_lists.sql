@@ -41,6 +41,22 @@ WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined
 ORDER BY coalesce(m.position, 2147483647), m.first_hlc, m.id
 LIMIT :limit OFFSET :offset;
 
+-- name: places
+-- Where and when the visible memories of a sequence have stood, if it has earlier wordings of sections.
+SELECT m.id, m.position, greatest(m.created_at, m.held_from) AS began_at,
+       CASE WHEN m.source_id LIKE 'past:%' THEN m.superseded_at END AS left_at
+FROM live_rows m
+WHERE m.sequence = :sequence AND {is_readable}
+  AND EXISTS (SELECT FROM memories p WHERE p.sequence = :sequence AND p.source_id LIKE 'past:%')
+ORDER BY m.position, m.first_hlc, m.id;
+
+-- name: page_in_order
+-- Those of the given memories that a list shows, in the given order. `place` is the index into `ids`, from 0.
+SELECT g.number - 1 AS place, m.* FROM unnest(:ids::bytea[]) WITH ORDINALITY AS g (id, number)
+CROSS JOIN LATERAL (SELECT * FROM live_rows m WHERE m.id = g.id AND {is_listed} AND {has_words} OFFSET 0) m
+WHERE g.number - 1 > :after_place::bigint
+ORDER BY g.number LIMIT :limit OFFSET :offset;
+
 -- name: conversation_page
 -- Visible memories of a sequence after a (created_at, first_hlc, id) cursor, oldest first.
 SELECT m.* FROM live_rows m

@@ -1,0 +1,1 @@
+"""Looking around in what an agent may read: overviews, exact searches, changes and news."""

@@ -1,0 +1,1 @@
+"""The operations with which an agent looks around."""

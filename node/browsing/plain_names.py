@@ -46,7 +46,7 @@ async def with_stored_name(context: IndexContext, agent: AgentProfile, filters: 
 
 
 async def for_search(context: IndexContext, agent: AgentProfile, filters: Filters) -> Filters:
-    """As `with_stored_name`, for a search, which can find a session's turns without the database."""
+    """As `with_stored_name`, for a search, which finds a session's turns without the database."""
     try:
         return await with_stored_name(context, agent, filters)
     except DatabaseUnavailable:

@@ -1,9 +1,8 @@
-"""The parts of a memory's text that an answer shows: its heading, its start, or some of its lines."""
+"""The parts of a memory's text that an answer shows: its heading, its start or some lines."""
 
 from __future__ import annotations
 
 from difflib import SequenceMatcher
-from os.path import commonprefix
 from typing import Final
 
 from storage.metadata import metadata_object
@@ -104,10 +103,16 @@ def line_diff(old: str, new: str) -> list[str]:
     return found
 
 
+def _shared_length(first: str, second: str) -> int:
+    """How many characters two texts have in common at their start."""
+    pairs = enumerate(zip(first, second, strict=False))
+    return next((index for index, (a, b) in pairs if a != b), min(len(first), len(second)))
+
+
 def _differing_parts(old: str, new: str) -> tuple[str, str]:
     """Two forms of a line, without what they share far from the change."""
-    same_start = len(commonprefix([old, new]))
-    same_end = len(commonprefix([old[same_start:][::-1], new[same_start:][::-1]]))
+    same_start = _shared_length(old, new)
+    same_end = _shared_length(old[same_start:][::-1], new[same_start:][::-1])
     if max(same_start, same_end) <= 2 * CONTEXT_CHARS:
         return old, new
     start = same_start - CONTEXT_CHARS

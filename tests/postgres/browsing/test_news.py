@@ -1,0 +1,149 @@
+"""What has arrived, changed or gone since an agent last asked."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Any
+
+import pytest
+import trio
+
+from erasure import driver
+from node.contexts.tokens import count_tokens
+from storage.model import ReadPolicy
+from tests.support.file_histories import StoredFile
+from tests.support.services import Edge, edge
+
+__all__ = ["edge"]
+
+pytestmark = pytest.mark.postgres
+
+
+@pytest.fixture(autouse=True)
+async def team(edge: Edge) -> None:
+    project = await edge.world.project("team")
+    for name in ("ann", "bob", "cy"):
+        await edge.world.agent(name, ReadPolicy.SHARED, project_id=project)
+
+
+async def news(edge: Edge, **fields: Any) -> dict[str, Any]:
+    answer = await edge.post("/api/memories/news", {"agent_id": "bob"} | fields)
+    found: dict[str, Any] = answer.json()
+    return found
+
+
+async def changes(edge: Edge, **fields: Any) -> list[tuple[str, str]]:
+    return [(each["change"], each["id"]) for each in (await news(edge, **fields))["entries"]]
+
+
+async def note(edge: Edge, text: str, **fields: Any) -> str:
+    edge.world.now[0] += timedelta(seconds=1)
+    answer = await edge.post("/api/memory/remember", {"agent_id": "ann", "content": text} | fields)
+    memory_id: str = answer.json()["id"]
+    return memory_id
+
+
+async def test_the_first_call_shows_the_latest_arrivals_and_starts_from_there(edge: Edge) -> None:
+    ids = [await note(edge, f"Note {number}") for number in range(12)]
+    first = await news(edge)
+    assert first["text"].startswith("This is your first call")
+    assert ([each["id"] for each in first["entries"]], first["omitted"]) == (ids[:1:-1], 0)
+    assert (await news(edge))["text"] == "nothing new"
+
+
+async def test_news_go_by_arrival_and_each_agent_has_its_own(edge: Edge) -> None:
+    for name in ("bob", "cy"):
+        await news(edge, agent_id=name)
+    recent = await note(edge, "The gate is red")
+    old = await note(edge, "The gate was built", created_at="1999-01-01")
+    await note(edge, "My own doubts", visibility="private")
+    for name in ("bob", "cy"):
+        assert await changes(edge, agent_id=name) == [("added", recent), ("added", old)]
+        assert await changes(edge, agent_id=name) == []
+
+
+async def test_an_edit_a_replacement_and_each_removal_are_news(edge: Edge) -> None:
+    edited, replaced, forgotten, deleted = [await note(edge, f"Note {x}") for x in "abcd"]
+    expired = await note(edge, "Note e", ttl_seconds=60)
+    await news(edge)
+    await edge.post("/api/memory/modify", {"agent_id": "ann", "id": edited, "content": "Edited"})
+    between = await note(edge, "Note f", replaces=[replaced])
+    successor = await note(edge, "Note g", replaces=[between], agent_id="cy")
+    await edge.post("/api/memory/forget", {"agent_id": "ann", "id": forgotten})
+    await edge.post("/api/memory/delete", {"agent_id": "ann", "id": deleted})
+    edge.world.pass_time(hours=1)
+    found = await news(edge)
+    assert [(x["change"], x["id"], x["lines"]) for x in found["entries"]] == [
+        ("changed", edited, ["Edited"]),
+        ("changed", successor, ["Note g"]),
+        *(("removed", each, []) for each in (forgotten, deleted, expired)),
+    ]
+    assert found["entries"][1]["replaces"] == [replaced]
+    await edge.post("/api/memory/recover", {"agent_id": "ann", "id": deleted})
+    assert [change for change, _ in await changes(edge)] == ["added"]
+
+
+async def test_a_section_is_changed_by_its_wording_and_not_by_its_position(edge: Edge) -> None:
+    file = StoredFile(edge, "docs/gate.md@k3j5x2", "ann")
+    await file.change("2018-01-01", {"Hours": "From six.\nTo ten.", "Keys": "Two", "Dogs": "No"})
+    await news(edge)
+    await file.change("2020-01-01", {"Intro": "Hi", "Hours": "From six.\nTo nine.", "Keys": "Two"})
+    found = await news(edge)
+    assert sorted((x["change"], x["heading"], x["lines"]) for x in found["entries"]) == [
+        ("added", "Intro", ["Hi"]),
+        ("changed", "Hours", ["- To ten.", "+ To nine."]),
+        ("removed", "Dogs", ["No"]),
+    ]
+    assert await changes(edge) == []
+
+
+async def test_what_does_not_fit_comes_next(edge: Edge) -> None:
+    await news(edge)
+    ids = [await note(edge, f"Note {number} is about the gate") for number in range(9)]
+    heard = []
+    for _ in ids:
+        page = await news(edge, max_tokens=200)
+        assert count_tokens(page["text"]) <= 200
+        heard += [each["id"] for each in page["entries"]]
+        if not page["omitted"]:
+            break
+        assert page["text"].endswith(f"\n{9 - len(heard)} more; ask again")
+    assert heard == ids
+
+
+async def test_what_a_filter_leaves_out_waits(edge: Edge) -> None:
+    await note(edge, "Before the first call")
+    assert await changes(edge, filters={"tags": ["urgent"]}) == []
+    plain = await note(edge, "The gate is red")
+    urgent = await note(edge, "The gate burns", tags=["urgent"])
+    assert await changes(edge, filters={"tags": ["urgent"]}) == [("added", urgent)]
+    assert await changes(edge) == [("added", plain)]
+    refused = await news(edge, filters={"as_of": "2020-01-01"})
+    assert refused["error"] == "as_of does not apply to news"
+
+
+async def test_two_calls_at_once_do_not_both_get_the_same_news(edge: Edge) -> None:
+    await news(edge)
+    arrived = await note(edge, "The gate is red")
+    heard: list[tuple[str, str]] = []
+
+    async def ask() -> None:
+        heard.extend(await changes(edge))
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(3):
+            nursery.start_soon(ask)
+    assert heard == [("added", arrived)]
+
+
+async def test_each_user_has_a_position_which_her_erasure_removes(edge: Edge) -> None:
+    for user in ("ada", "eve"):
+        await news(edge, user_id=user)
+    hers = await note(edge, "Ada likes tea", agent_id="bob", user_id="ada")
+    assert await changes(edge, user_id="eve") == []
+    assert await changes(edge, user_id="ada") == [("added", hers)]
+    erasure = {"user_id": "ada", "agent_id": "bob", "wait": False}
+    begun = (await edge.post("/api/erasures/user", erasure)).json()
+    await driver.drive(edge.services.erasure, begun["erasure_id"])
+    assert [row[0] for row in await edge.world.rows("SELECT user_id FROM subscriptions")] == ["eve"]
+    assert await edge.world.value("SELECT count(*) FROM watched_memories") == 0

@@ -204,9 +204,8 @@ async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     fields = {name: [*map(id_text, each)] for name, each in ids.items()}
     if current := [*map(id_text, done.current_again)]:
         fields["current_again"] = current
-        text += (
-            f"\nwhat they had replaced is current again: {', '.join(map(call.shown_id, current))}"
-        )
+        listed = ", ".join(map(call.shown_id, current))
+        text += f"\nwhat they had replaced is current again: {listed}"
     return ToolAnswer(fields, text)
 
 

@@ -119,6 +119,7 @@ async def _memories(ask: Tour) -> None:
     await ask("GET /api/memory/by-source", type="file", id="a.md")
     await ask("GET /api/memories", limit=1)
     await ask("POST /api/memory/get", ids=[old["id"], "0" * 32])
+    await _look_around(ask)
     await ask("GET /api/memory/{id}", id=old["id"])
     await ask("GET /api/memory/{id}", refused=True, id="0" * 32)
     await ask("POST /api/memory/modify", id=tea["id"], content="Tea is warm")
@@ -400,3 +401,29 @@ async def _node(ask: Tour) -> None:
         await ask(f"GET /api/{path}")
     for name in ("usage", "latency", "errors", "memory-search"):
         await ask(f"GET /api/telemetry/{name}")
+
+
+async def _look_around(ask: Tour) -> None:
+    section = {"sequence": "docs/gate.md@k3j5x2", "metadata": {"section": "Gate"}, "who": "eve"}
+    section |= {"tags": ["gate"]}
+    first = await ask(
+        "POST /api/memory/remember",
+        content="Gate\n\nIt opens at six.",
+        source_id="docs/gate.md#1@k3j5x2",
+        created_at="2020-01-01",
+        **section,
+    )
+    await ask("POST /api/memories/news")
+    await ask(
+        "POST /api/memory/remember",
+        content="Gate\n\nIt opens at seven.",
+        source_id="docs/gate.md#2@k3j5x2",
+        replaces=[first["id"]],
+        **section,
+    )
+    await ask("POST /api/memories/news")
+    await ask("POST /api/memories/overview")
+    await ask("POST /api/memories/overview", filters={"tags": ["gates"]})
+    await ask("POST /api/memories/find", text="e", include_superseded=True, max_tokens=100)
+    await ask("POST /api/memories/diff", sequence="gate.md", since="2021-01-01")
+    await ask("POST /api/memory/versions", id=first["id"])

@@ -45,7 +45,7 @@ async def lock_or_begin(tx: Tx, feed: FeedId, agent: AgentProfile, now: datetime
 async def differences(
     tx: Tx, position: Position, filters: Filters, now: datetime
 ) -> tuple[list[Fresh], dict[MemoryId, bool]]:
-    """What has arrived or changed and passes the filters, in the order of arrival, and what is gone.
+    """What passes the filters and is new or changed, in the order of arrival, and what is gone.
 
     The latter are all known memories that are no longer current, each with whether it may have
     passed the filters.

@@ -70,6 +70,11 @@ get_many              yes   403     yes      yes      yes   yes     403    401  
 history               yes   403     yes      yes      yes   yes     403    401     401     401
 list                  yes   403     yes      yes      yes   yes     403    401     401     401
 list_by_source        yes   403     yes      yes      yes   yes     403    401     401     401
+overview              yes   403     yes      yes      yes   yes     403    401     401     401
+find                  yes   403     yes      yes      yes   yes     403    401     401     401
+diff                  yes   403     yes      yes      yes   yes     403    401     401     401
+versions              yes   403     yes      yes      yes   yes     403    401     401     401
+news                  yes   403     yes      yes      yes   yes     403    401     401     401
 export_memories       yes   403     yes      yes      yes   yes     403    401     401     401
 watch                 yes   403     yes      yes      yes   yes     403    401     401     401
 modify                yes   403     yes      403      yes   yes     403    401     401     401

@@ -76,6 +76,11 @@ class Asked:
         assert answer.status_code in (200, 404), answer.text
         return answer.text if answer.status_code == 200 else ""
 
+    async def post(self, path: str, **body: Any) -> str:
+        answer = await self.edge.post(path, {"agent_id": self.reader} | body)
+        assert answer.status_code in (200, 404), answer.text
+        return answer.text if answer.status_code == 200 else ""
+
     async def context(self, query: str) -> str:
         answer = await self.edge.post("/api/context", {"agent_id": self.reader, "query": query})
         assert answer.status_code == 200, answer.text
@@ -234,13 +239,39 @@ PATHS: Final[dict[str, Path]] = {
         "POST /api/memory/get",
         lambda a: a.many(),
     ),
+    "http get, superseded too": Path(
+        "GET /api/memory/{id}",
+        lambda a: a.get(f"/api/memory/{a.memory_id}", include_superseded="true"),
+        superseded=True,
+    ),
+    "http find": Path(
+        "POST /api/memories/find", lambda a: a.post("/api/memories/find", text="harbour")
+    ),
+    "http find, superseded too": Path(
+        "POST /api/memories/find",
+        lambda a: a.post("/api/memories/find", text="harbour", include_superseded=True),
+        superseded=True,
+    ),
+    "http diff": Path(
+        "POST /api/memories/diff",
+        lambda a: a.post("/api/memories/diff", sequence="news", since="2000-01-01"),
+    ),
+    "http versions": Path(
+        "POST /api/memory/versions",
+        lambda a: a.post("/api/memory/versions", id=a.memory_id),
+        superseded=True,
+    ),
+    "http news": Path("POST /api/memories/news", lambda a: a.post("/api/memories/news")),
     "tool recall": Path("POST /mcp", lambda a: a.tool("recall", query=TEXT)),
     "tool recall, superseded too": Path(
         "POST /mcp",
         lambda a: a.tool("recall", query=TEXT, include_superseded=True),
         superseded=True,
     ),
-    "tool get": Path("POST /mcp", lambda a: a.tool("get_memory", id=a.memory_id)),
+    "tool get": Path("POST /mcp", lambda a: a.tool("get_memory", id=a.memory_id), superseded=True),
+    "tool get, by a short id": Path(
+        "POST /mcp", lambda a: a.tool("get_memory", id=a.memory_id[:8]), superseded=True
+    ),
     "tool list": Path("POST /mcp", lambda a: a.tool("list_memories")),
     "port recall": Path("Invoke", by_port(lambda c, a: c.recall(TEXT))),
     "port recall, fast": Path("Invoke", by_port(lambda c, a: c.recall(TEXT, fast=True))),
@@ -290,7 +321,7 @@ TELLING_NOTHING: Final = {
     "POST /api/restrictions", "GET /api/restrictions", "POST /api/restrictions/lift",
     "POST /api/erasures/user", "POST /api/users/report", "POST /api/users/hold",
     "POST /api/users/forget-graph",
-    "GET /api/speakers",
+    "GET /api/speakers", "POST /api/memories/overview",
     "GET /api/users", "GET /api/totals", "POST /api/users/restrict", "POST /api/users/unrestrict",
     "POST /api/holds", "GET /api/holds", "DELETE /api/holds/{id}",
     "GET /api/restrictions/placed", "DELETE /api/restrictions/{id}", "POST /api/users/orders",

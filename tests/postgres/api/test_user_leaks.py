@@ -45,6 +45,7 @@ SHOW_NOTHING: Final = frozenset(
     {
         *("get_agent", "agent_identity"),  # the same for all users
         *("totals", "graph_totals", "refresh_items"),  # numbers
+        "overview",  # only labels; tested in `test_overview.py`
         "find_speakers",  # only names that the caller gave; tested in `test_user_list.py`
         "entity_health",  # empty until contexts were compared with prompts
         "map_memories",  # computed by a subprocess; tested in `test_users.py`

@@ -119,8 +119,8 @@ def _types_only(fields: Mapping[str, Any]) -> dict[str, Any]:
 _TAGS: Final = _list(_text(), 32)
 _IMPORTANCE: Final = {"type": "number", "minimum": 0, "maximum": 1}
 _ID: Final = _text() | {IDS: ONE_ID}
-_TIME: Final = "ISO 8601 date or time"
-_CURSOR: Final = _text("From the previous page")
+_TIME: Final = "ISO date or time"
+_CURSOR: Final = _text("From the last page")
 _AS_OF: Final = _text(f"What was true then; {_TIME}")
 _HOLDS_EVERYWHERE: Final = {
     "type": "boolean",
@@ -178,7 +178,7 @@ _ITEM: Final = {
 _LINK_TYPE: Final = _text("If none fits: related_to", enum=[*LINK_TYPES])
 _FACTS: Final = {
     "type": "object",
-    "description": "Facts it states about people, projects and things; proposed for human review",
+    "description": "Facts it states, proposed for human review",
     "properties": {
         "claims": _list(_texts("entity", "aspect", "claim_key", "value"), 100),
         "links": _list(
@@ -209,7 +209,7 @@ TOOLS: Final = (
             "query": _text("A question or keywords"),
             "limit": _number(1, 50, 10),
             "around": _number(0, 3, 0, "Turns or chunks before and after each hit"),
-            "max_tokens": _number(100, 100_000, 4_000, "Approximate response size"),
+            "max_tokens": _number(100, 100_000, 4_000, "Response size"),
             **FILTERS,
             "now": _text("For 'yesterday': the user's time with offset, or zone (Asia/Tokyo)"),
             "everywhere": {"type": "boolean", "description": "Also search other repositories"},
@@ -217,9 +217,7 @@ TOOLS: Final = (
             "reach": {
                 "type": "string",
                 "enum": ["local", "auto", "mesh"],
-                "description": (
-                    "mesh: also ask the project's other nodes; auto: if local hits are weak"
-                ),
+                "description": "mesh: also ask other nodes; auto: if local hits are weak",
             },
         },
         ("query",),
@@ -320,7 +318,7 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "propose_fact",
-        "Propose a fact about a person, project or thing for human review.",
+        "Propose a fact about a person, project or thing for review.",
         {
             "entity": _text("Alice, Mnemesh, ..."),
             "aspect": _text("work, runtime, ..."),

@@ -38,10 +38,11 @@ async def read_labels(
 async def unknown_labels(context: IndexContext, agent: AgentProfile, filters: Filters) -> list[str]:
     """For each filter with a value that no memory has, a line with values that exist."""
     sequences = frozenset(filter(None, [filters.sequence]))
+    tags = filters.tags | filters.any_tags
     asked: dict[str, tuple[frozenset[str], tuple[Facet, ...]]] = {
         "file or thread": (sequences, ("files", "threads")),
         "type": (filters.types, ("types",)),
-        "tag": (filters.tags, ("tags",)),
+        "tag": (tags, ("tags",)),
         "speaker": (filters.who, ("speakers",)),
     }
     wanted = [name for names, _ in asked.values() for name in names]

@@ -11,7 +11,7 @@ import re
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, date, datetime
 from functools import cached_property
 from hashlib import blake2b
 from itertools import count, pairwise
@@ -24,7 +24,7 @@ import msgspec
 from mnemesh.scrub import TAG
 from node.contexts.tokens import CHARS_PER_TOKEN, count_tokens
 from node.search.verdicts import Ending
-from storage.model import EPOCH, MemoryId, Resident
+from storage.model import EPOCH, MemoryId, Resident, from_ms
 from storage.text.quotes import GAP
 
 Section: TypeAlias = Literal["constraints", "profile", "memories", "summary", "recent"]
@@ -122,7 +122,7 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
         details = self.memory and self.memory.details
         if details is None or details.superseded_ms is None:
             return None
-        return EPOCH + timedelta(milliseconds=details.superseded_ms)
+        return from_ms(details.superseded_ms)
 
     def quoting(self, text: str) -> Entry:
         """The entry with this text of its memory, which may be all of it."""

@@ -22,7 +22,7 @@ from storage.errors import InvalidInput
 PAGE_TOKENS: Final = 8_000
 """The default budget of a page of memories, or of one long memory."""
 PAGE_SIZE: Final = 20
-_LABEL_FILTERS: Final = frozenset(("sequence", "type", "tags", "who"))
+_LABEL_FILTERS: Final = frozenset(("sequence", "type", "tags", "any_tags", "who"))
 
 
 async def list_memories(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:

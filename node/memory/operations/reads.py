@@ -113,11 +113,17 @@ EventCursor: TypeAlias = Annotated[
 
 @dataclass(slots=True, kw_only=True)
 class GetInput(Input):
-    """One memory by id; one that was replaced only with `include_superseded`."""
+    """One memory by id."""
 
     id: Id
     agent_id: Name | None = None
     user_id: User = None
+
+
+@dataclass(slots=True, kw_only=True)
+class ReadInput(GetInput):
+    """One memory by id; one that was replaced only with `include_superseded`."""
+
     include_superseded: Flag = False
 
 
@@ -133,12 +139,9 @@ class GetManyInput(Input):
 
 
 @dataclass(slots=True, kw_only=True)
-class HistoryInput(Input):
+class HistoryInput(GetInput):
     """A page of a memory's history, after a cursor or an offset."""
 
-    id: Id
-    agent_id: Name | None = None
-    user_id: User = None
     cursor: EventCursor | None = None
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
     limit: Annotated[int, clamped(200, 1, 1000)] = 200
@@ -210,7 +213,7 @@ class MemoryHistory(CursorPage):
     rate="recall",
     reach="within",
 )
-async def get(call: Call, given: GetInput) -> Memory:
+async def get(call: Call, given: ReadInput) -> Memory:
     """One memory."""
     agent = call.viewer(given.agent_id)
     superseded = given.include_superseded

@@ -281,19 +281,36 @@ class BlockingCalls(ABC):
             )
         )
 
-    def get(self, memory_id: MemoryRef, *, user_id: str | None = None) -> MemoryRecord:
-        """One memory. Raises Refused with code `not_found`."""
-        return self._call(lambda client: client.get(memory_id, user_id=user_id))
+    def get(
+        self, memory_id: MemoryRef, *, superseded: bool = False, user_id: str | None = None
+    ) -> MemoryRecord:
+        """One memory; with `superseded`, even a replaced one. Raises Refused (`not_found`)."""
+        return self._call(
+            lambda client: client.get(memory_id, superseded=superseded, user_id=user_id)
+        )
 
-    def get_many(self, memory_ids: Iterable[MemoryRef], *, user_id: str | None = None) -> FoundMany:
-        """Up to 200 memories by id; those that the agent cannot read are in `missing_ids`."""
-        return self._call(lambda client: client.get_many(memory_ids, user_id=user_id))
+    def get_many(
+        self,
+        memory_ids: Iterable[MemoryRef],
+        *,
+        superseded: bool = False,
+        user_id: str | None = None,
+    ) -> FoundMany:
+        """Up to 200 memories by id; those that the agent cannot read are in `missing_ids`.
+
+        So are those that have been replaced, unless you pass `superseded`.
+        """
+        return self._call(
+            lambda client: client.get_many(memory_ids, superseded=superseded, user_id=user_id)
+        )
 
     def list(
         self,
         filters: FiltersLike | None = None,
         *,
         limit: int = 50,
+        brief: bool = False,
+        max_tokens: int | None = None,
         cursor: str | None = None,
         user_id: str | None = None,
         include_general: bool = True,
@@ -302,11 +319,15 @@ class BlockingCalls(ABC):
         """Memories that the agent may read, newest first; a `sequence` or a team's run in order.
 
         `filters`: as for `recall`. `limit`: 1 to 200. `cursor`: from the previous page.
+        `brief`: cut each text to its heading and first words. `max_tokens`: end the page before
+        its texts exceed this budget.
         """
         return self._call(
             lambda client: client.list(
                 filters,
                 limit=limit,
+                brief=brief,
+                max_tokens=max_tokens,
                 cursor=cursor,
                 user_id=user_id,
                 include_general=include_general,
@@ -435,6 +456,116 @@ class BlockingCalls(ABC):
     def ping(self) -> float:
         """The round-trip time in seconds."""
         return self._call(lambda client: client.ping())
+
+    def overview(
+        self,
+        filters: FiltersLike | None = None,
+        *,
+        max_tokens: int | None = None,
+        cursor: str | None = None,
+        user_id: str | None = None,
+    ) -> types.Overview:
+        """The files, threads, types, tags, agents and speakers of the memories, with their counts.
+
+        `filters`: as for `recall`. `max_tokens`: 100 to 32000, by default 2000. `cursor`: the
+        `next_cursor` of the previous page.
+        """
+        return self._call(
+            lambda client: client.overview(
+                filters, max_tokens=max_tokens, cursor=cursor, user_id=user_id
+            )
+        )
+
+    def find(
+        self,
+        text: str,
+        filters: FiltersLike | None = None,
+        *,
+        superseded: bool = False,
+        max_tokens: int | None = None,
+        cursor: str | None = None,
+        now: datetime | str | None = None,
+        user_id: str | None = None,
+    ) -> types.Excerpts:
+        """The lines that contain a string, in any letter case, with their files and headings.
+
+        `superseded`: search all earlier wordings, to see when the string came or went. `now`: its
+        time zone is that of the dates in the text. The other options are as for `overview`.
+        """
+        return self._call(
+            lambda client: client.find(
+                text,
+                filters,
+                superseded=superseded,
+                max_tokens=max_tokens,
+                cursor=cursor,
+                now=now,
+                user_id=user_id,
+            )
+        )
+
+    def diff(
+        self,
+        sequence: str,
+        since: Moment,
+        until: Moment | None = None,
+        *,
+        max_tokens: int | None = None,
+        cursor: str | None = None,
+        now: datetime | str | None = None,
+        user_id: str | None = None,
+    ) -> types.Excerpts:
+        """The sections of a file or thread that were added, changed or removed between two times.
+
+        `sequence`: a file's plain name will do. The options are as for `find`.
+        """
+        return self._call(
+            lambda client: client.diff(
+                sequence,
+                since,
+                until,
+                max_tokens=max_tokens,
+                cursor=cursor,
+                now=now,
+                user_id=user_id,
+            )
+        )
+
+    def versions(
+        self,
+        memory_id: MemoryRef,
+        *,
+        max_tokens: int | None = None,
+        cursor: str | None = None,
+        now: datetime | str | None = None,
+        user_id: str | None = None,
+    ) -> types.Excerpts:
+        """The versions of a memory, oldest first, each with the time in which it held.
+
+        `memory_id`: that of any version. The options are as for `find`.
+        """
+        return self._call(
+            lambda client: client.versions(
+                memory_id, max_tokens=max_tokens, cursor=cursor, now=now, user_id=user_id
+            )
+        )
+
+    def news(
+        self,
+        filters: FiltersLike | None = None,
+        *,
+        max_tokens: int | None = None,
+        now: datetime | str | None = None,
+        user_id: str | None = None,
+    ) -> types.Excerpts:
+        """What has arrived, changed or gone since this agent last asked; the node keeps track.
+
+        What does not pass the `filters` or fit the budget comes with a later call. The first call
+        shows the latest arrivals. The options are as for `find`.
+        """
+        return self._call(
+            lambda client: client.news(filters, max_tokens=max_tokens, now=now, user_id=user_id)
+        )
 
     def put_item(
         self,

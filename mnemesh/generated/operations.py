@@ -960,6 +960,7 @@ class Operations:
         include_unassigned: bool | None = None,
         exclude: Sequence[str] | None = None,
         with_ids: bool | None = None,
+        short_ids: bool | None = None,
         hidden: Sequence[int] | None = None,
     ) -> types.PromptContext:
         """What a model should know to answer a prompt, as one text within a budget of tokens.
@@ -973,8 +974,9 @@ class Operations:
         earlier contexts; their room is not filled again. With `repository`, conversations from
         other repositories contribute only what the user said about themselves. With
         `include_unassigned`, teams' conversations that belong to no repository count too.
-        `with_ids` begins each entry of the text with the id of its memory, within the budget.
-        `hidden` is for the hooks: the fingerprints of text that they have scrubbed from the
+        `with_ids` begins each entry of the text with the id of its memory, within the budget;
+        `short_ids` shortens those of the memories on this node to 8 digits, which MCP's tools
+        accept. `hidden` is for the hooks: the fingerprints of text that they have scrubbed from the
         prompts. `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a recall;
         dates are in the zone of `now`, or else in UTC.
 
@@ -1003,6 +1005,7 @@ class Operations:
                 "include_unassigned": include_unassigned,
                 "exclude": exclude,
                 "with_ids": with_ids,
+                "short_ids": short_ids,
                 "hidden": hidden,
             },
             is_read=False,
@@ -1196,6 +1199,50 @@ class Operations:
         HTTP: `GET /openapi.json`. Access: authenticated.
         """
         return self._invoke("describe", dict[str, Any], {}, is_read=True)
+
+    @api_method
+    def diff(
+        self,
+        *,
+        sequence: str,
+        since: datetime | date | str,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        repository: str | None = None,
+        max_tokens: int | None = None,
+        now: datetime | date | str | None = None,
+        short_ids: bool | None = None,
+        until: datetime | date | str | None = None,
+        cursor: str | None = None,
+    ) -> types.Excerpts:
+        """The sections of a file or thread that were added, changed or removed between two times.
+
+        A file or thread, and its changes from `since` on and before `until`, by default until now.
+
+        `now`, `short_ids` and `repository` are as for `find`.
+
+        Defaults: `include_general=True`, `max_tokens=2000`.
+        HTTP: `POST /api/memories/diff`. Access: recall.
+        """
+        return self._invoke(
+            "diff",
+            mnemesh.types.Excerpts,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "repository": repository,
+                "max_tokens": max_tokens,
+                "now": now,
+                "short_ids": short_ids,
+                "sequence": sequence,
+                "since": since,
+                "until": until,
+                "cursor": cursor,
+            },
+            is_read=False,
+        )
 
     @api_method
     def docs_page(self) -> str:
@@ -1908,6 +1955,53 @@ class Operations:
         )
 
     @api_method
+    def find(
+        self,
+        text: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        repository: str | None = None,
+        max_tokens: int | None = None,
+        now: datetime | date | str | None = None,
+        short_ids: bool | None = None,
+        filters: RecallFilters | types.HitFilters | None = None,
+        include_superseded: bool | None = None,
+        cursor: str | None = None,
+    ) -> types.Excerpts:
+        """The lines that contain a string, with their files and headings.
+
+        A string on one line, whose letter case does not matter.
+
+        With `include_superseded`, all earlier wordings are searched, and each entry is a time in
+        which its lines stood unchanged. Dates in the text are in the zone of `now`, and `short_ids`
+        shortens its ids to 8 digits. `repository` leaves out what belongs to other code
+        repositories.
+
+        Defaults: `include_general=True`, `max_tokens=2000`.
+        HTTP: `POST /api/memories/find`. Access: recall.
+        """
+        return self._invoke(
+            "find",
+            mnemesh.types.Excerpts,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "repository": repository,
+                "max_tokens": max_tokens,
+                "now": now,
+                "short_ids": short_ids,
+                "text": text,
+                "filters": filters,
+                "include_superseded": include_superseded,
+                "cursor": cursor,
+            },
+            is_read=False,
+        )
+
+    @api_method
     def find_speakers(
         self,
         *,
@@ -2030,7 +2124,12 @@ class Operations:
 
     @api_method
     def get(
-        self, id: str, *, agent_id: str | None = None, user_id: str | None = None
+        self,
+        id: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_superseded: bool | None = None,
     ) -> types.MemoryInfo:
         """One memory.
 
@@ -2039,7 +2138,12 @@ class Operations:
         return self._invoke(
             "get",
             mnemesh.types.MemoryInfo,
-            {"id": id, "agent_id": agent_id, "user_id": user_id},
+            {
+                "id": id,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_superseded": include_superseded,
+            },
             is_read=True,
         )
 
@@ -2172,17 +2276,24 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         all_users: bool | None = None,
+        include_superseded: bool | None = None,
     ) -> types.MemoriesById:
         """Up to 200 memories by id.
 
-        Memories by id.
+        Memories by id; those that were replaced only with `include_superseded`.
 
         HTTP: `POST /api/memory/get`. Access: recall.
         """
         return self._invoke(
             "get_many",
             mnemesh.types.MemoriesById,
-            {"ids": ids, "agent_id": agent_id, "user_id": user_id, "all_users": all_users},
+            {
+                "ids": ids,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "all_users": all_users,
+                "include_superseded": include_superseded,
+            },
             is_read=False,
         )
 
@@ -2573,6 +2684,8 @@ class Operations:
         about: str | None = None,
         repository: str | None = None,
         contains: str | None = None,
+        brief: bool | None = None,
+        max_tokens: int | None = None,
         cursor: str | None = None,
         offset: int | None = None,
         limit: int | None = None,
@@ -2639,6 +2752,8 @@ class Operations:
                 "about": about,
                 "repository": repository,
                 "contains": contains,
+                "brief": brief,
+                "max_tokens": max_tokens,
                 "cursor": cursor,
                 "offset": offset,
                 "limit": limit,
@@ -3428,6 +3543,44 @@ class Operations:
         )
 
     @api_method
+    def news(
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        repository: str | None = None,
+        max_tokens: int | None = None,
+        now: datetime | date | str | None = None,
+        short_ids: bool | None = None,
+        filters: RecallFilters | types.HitFilters | None = None,
+    ) -> types.Excerpts:
+        """What has arrived, changed or gone since the agent last asked.
+
+        The news to take; those that the filters leave out wait for a later call.
+
+        `now`, `short_ids` and `repository` are as for `find`.
+
+        Defaults: `include_general=True`, `max_tokens=2000`.
+        HTTP: `POST /api/memories/news`. Access: recall.
+        """
+        return self._invoke(
+            "news",
+            mnemesh.types.Excerpts,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "repository": repository,
+                "max_tokens": max_tokens,
+                "now": now,
+                "short_ids": short_ids,
+                "filters": filters,
+            },
+            is_read=False,
+        )
+
+    @api_method
     def node_identity(self) -> types.NodeIdentity:
         """The identity of this node: id, certificate, mesh, addresses.
 
@@ -3486,6 +3639,40 @@ class Operations:
                 "max_claims": max_claims,
             },
             is_read=True,
+        )
+
+    @api_method
+    def overview(
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        repository: str | None = None,
+        max_tokens: int | None = None,
+        filters: RecallFilters | types.HitFilters | None = None,
+        cursor: str | None = None,
+    ) -> types.Overview:
+        """The files, threads, types, tags, agents and speakers of the memories, with their counts.
+
+        The memories to count; `repository` leaves out what belongs to other code repositories.
+
+        Defaults: `include_general=True`, `max_tokens=2000`.
+        HTTP: `POST /api/memories/overview`. Access: recall.
+        """
+        return self._invoke(
+            "overview",
+            mnemesh.types.Overview,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "repository": repository,
+                "max_tokens": max_tokens,
+                "filters": filters,
+                "cursor": cursor,
+            },
+            is_read=False,
         )
 
     @api_method
@@ -4863,6 +5050,44 @@ class Operations:
         """
         return self._invoke(
             "user_orders", mnemesh.types.UserOrders, {"user_id": user_id}, is_read=False
+        )
+
+    @api_method
+    def versions(
+        self,
+        id: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        repository: str | None = None,
+        max_tokens: int | None = None,
+        now: datetime | date | str | None = None,
+        short_ids: bool | None = None,
+        cursor: str | None = None,
+    ) -> types.Excerpts:
+        """The versions of a memory, oldest first, each with the time in which it held.
+
+        Any version of a memory. `now` and `short_ids` are as for `find`.
+
+        Defaults: `include_general=True`, `max_tokens=2000`.
+        HTTP: `POST /api/memory/versions`. Access: recall.
+        """
+        return self._invoke(
+            "versions",
+            mnemesh.types.Excerpts,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "repository": repository,
+                "max_tokens": max_tokens,
+                "now": now,
+                "short_ids": short_ids,
+                "id": id,
+                "cursor": cursor,
+            },
+            is_read=False,
         )
 
     @api_method

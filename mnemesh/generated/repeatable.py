@@ -7,17 +7,21 @@ READS: Final = {
     "check_import": "/api/memory/import/check",
     "check_ledger": "/api/ledger/check",
     "context": "/api/context",
+    "diff": "/api/memories/diff",
     "expand_entity": "/api/knowledge/expand",
     "expand_sessions": "/api/knowledge/expand/session",
+    "find": "/api/memories/find",
     "find_users": "/api/users/find",
     "get_items": "/api/items/get",
     "get_many": "/api/memory/get",
     "list_namespaces": "/api/items/namespaces",
     "locate_user": "/api/users/locate",
+    "overview": "/api/memories/overview",
     "recall": "/api/memory/recall",
     "report_user": "/api/users/report",
     "search_items": "/api/items/search",
     "user_orders": "/api/users/orders",
+    "versions": "/api/memory/versions",
 }
 """The paths of the operations that change nothing."""
 WRITES: Final = {

@@ -1037,6 +1037,15 @@ class EvidenceReview(Record, frozen=True, kw_only=True):
     leftovers: list[LeftoverInfo] | None = None
 
 
+class Excerpts(Record, frozen=True, kw_only=True):
+    """Excerpts as `entries`, and as a `text` within the budget; `omitted` ones did not fit."""
+
+    text: str
+    entries: list[MemoryExcerpt]
+    omitted: int
+    next_cursor: str | None = field(default=None, name="nextCursor")
+
+
 class ExpandedClaim(Record, frozen=True, kw_only=True):
     """A current value of a claim."""
 
@@ -1747,6 +1756,13 @@ class KeyInput(TypedDict, total=False):
     key: Required[str]
 
 
+class LabelCount(Record, frozen=True, kw_only=True):
+    """A value that a filter takes, and how many memories have it."""
+
+    name: str
+    memories: int
+
+
 class LanguageModelState(Record, frozen=True, kw_only=True):
     """The language model: its waiting jobs, which `jobs` includes, and today's tokens.
 
@@ -2056,6 +2072,23 @@ class MemoryCopies(Record, frozen=True, kw_only=True):
     has_more: bool = field(name="hasMore")
     home: str | None
     received_from: list[str] = field(name="receivedFrom")
+
+
+class MemoryExcerpt(Record, frozen=True, kw_only=True):
+    """Some lines of a memory; those of a change start with `-` or `+`.
+
+    One that can no longer be read has only its `id` and `change`.
+    """
+
+    id: str
+    lines: list[str]
+    change: str | None = None
+    replaces: list[str] | None = None
+    sequence: str | None = None
+    heading: str | None = None
+    agent: str | None = None
+    held_from: datetime | None = None
+    held_until: datetime | None = None
 
 
 class MemoryGroup(Record, frozen=True, kw_only=True):
@@ -2479,6 +2512,26 @@ class OutdatedFact(Record, frozen=True, kw_only=True):
 
     fact: str
     since: str
+
+
+class Overview(Record, frozen=True, kw_only=True):
+    """The labels of the memories that pass the filters, the most frequent first.
+
+    `text` says the same. `omitted` labels did not fit. If no memory passes, `hints` names the
+    filters whose values do not exist, with some that do.
+    """
+
+    text: str
+    memories: int
+    files: list[LabelCount]
+    threads: list[LabelCount]
+    types: list[LabelCount]
+    tags: list[LabelCount]
+    agents: list[LabelCount]
+    speakers: list[LabelCount]
+    omitted: int
+    hints: list[str]
+    next_cursor: str | None = field(default=None, name="nextCursor")
 
 
 class OwnFilters(TypedDict, total=False):

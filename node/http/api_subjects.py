@@ -28,6 +28,12 @@ SUBJECTS: Final = (
         ("remember", "recall", "list", "get", "modify", "forget", "delete", "recover"),
     ),
     Subject(
+        "Looking around",
+        "See what exists, search for a string, and ask what has changed.",
+        ("browsing",),
+        ("overview", "find", "diff", "versions", "news"),
+    ),
+    Subject(
         "Conversations",
         "The context for a prompt, a user's profile, and recorded sessions.",
         ("contexts", "sessions"),

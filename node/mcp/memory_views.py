@@ -25,6 +25,7 @@ WHOLE_SHARE: Final = 0.1
 """A larger budget also keeps the texts whole that take at most this share of it."""
 ENDING_CHARS: Final = 200
 """How much of the end of a long text follows its passage."""
+MIN_SAVED_CHARS: Final = 20
 _SPACE: Final = re.compile(r"\s+")
 SIDES: Final = ("before", "after")
 """Fields of a hit that hold the texts of adjacent memories in its conversation or file."""
@@ -158,15 +159,20 @@ class Reader(NamedTuple):
 def numbered(memories: Sequence[Mapping[str, Any]], reader: Reader) -> list[str]:
     """Memories as texts, after a line with the labels that all of them have."""
     labels = [_labels(memory, reader.name) for memory in memories]
-    shared = []
-    if len(memories) > 1:
-        shared = [one for one in labels[0] if all(one in others for others in labels)]
+    shared = _shared(labels)
     lines = [f"all: {', '.join(shared)}"] if shared else []
     for number, (memory, own) in enumerate(zip(memories, labels, strict=True), 1):
         rest = [one for one in own if one not in shared]
         has_version = _file(memory) is None  # a file's sections are edited in the file
         lines.append(f"{number}. {_as_text(memory, reader, rest, has_version=has_version)}")
     return lines
+
+
+def _shared(labels: Sequence[Sequence[str]]) -> list[str]:
+    """The labels that all memories have, if that saves enough to deserve a line."""
+    shared = [one for one in labels[0] if all(one in others for others in labels)] if labels else []
+    saved_chars = (len(labels) - 1) * len(", ".join(shared))
+    return shared if saved_chars >= MIN_SAVED_CHARS else []
 
 
 def in_detail(memory: Mapping[str, Any], reader: Reader) -> str:

@@ -3,18 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import UTC, datetime
-from typing import Final
 
 from storage.model import PAST, parse_id
 from tests.support.services import Edge
 
 Sections = Mapping[str, str]
 """The bodies of a file's sections by their headings, in order."""
-
-END_WORDING: Final = """
-    UPDATE memories SET source_id = $2, superseded_by = $3, superseded_at = $4 WHERE id = $1
-"""
 
 
 async def store_history(
@@ -40,7 +34,6 @@ class StoredFile:
     async def change(self, day: str, sections: Sections) -> None:
         """Let the file have these sections from a date on."""
         world = self._edge.world
-        at = datetime.fromisoformat(day).replace(tzinfo=UTC)
         ended = {
             heading: self._latest(heading)
             for heading, body in self._bodies.items()
@@ -49,16 +42,22 @@ class StoredFile:
         for position, (heading, body) in enumerate(sections.items()):
             if self._bodies.get(heading) != body:
                 await self._add(day, heading, body)
-            moved = "UPDATE memories SET position = $2, hlc = hlc + 1 WHERE id = $1"
-            await world.change(moved, self._latest(heading), position)
+            await self._update(self._latest(heading), f"position = {position}, hlc = hlc + 1")
         for heading, old in ended.items():
-            await world.change(END_WORDING, old, f"{PAST}{old.hex()}", self._latest(heading), at)
+            successor = f"superseded_by = decode('{self._latest(heading)}', 'hex')"
+            ending = f"superseded_at = '{day}T00:00Z', source_id = '{PAST}{old}'"
+            await self._update(old, f"{successor}, {ending}")
         self._bodies = sections
         ids = [parse_id(each, "id") for ids in self.wordings.values() for each in ids]
         await world.context.residency.refresh(world.db, ids)
 
-    def _latest(self, heading: str) -> bytes:
-        return parse_id(self.wordings[heading][-1], "id")
+    def _latest(self, heading: str) -> str:
+        """The id of a section's last wording, in hex."""
+        return self.wordings[heading][-1].replace("-", "")
+
+    async def _update(self, hex_id: str, columns: str) -> None:
+        statement = f"UPDATE memories SET {columns} WHERE id = decode('{hex_id}', 'hex')"
+        await self._edge.world.change(statement)
 
     async def _add(self, day: str, heading: str, body: str) -> None:
         name, _, file_hash = self._sequence.rpartition("@")

@@ -69,7 +69,7 @@ async def test_a_file_is_found_by_its_plain_name(edge: Edge, name: str) -> None:
 
 
 async def test_an_ambiguous_name_lists_the_files_that_the_agent_may_read(edge: Edge) -> None:
-    await edge.world.agent("stranger")
+    await edge.world.agent("stranger", project_id=await edge.world.project("other"))
     for sequence in ("docs/index.md@aaaaaa", "docs/index.md@bbbbbb", "api/index.md@cccccc"):
         await store_history(edge, sequence, {"2020-01-01": {"Start": sequence}})
     await store_history(edge, "old/index.md@dddddd", {"2020-01-01": {"A": "b"}, "2021-01-01": {}})

@@ -19,11 +19,12 @@ __all__ = ["edge"]
 pytestmark = pytest.mark.postgres
 
 
-@pytest.fixture(autouse=True)
-async def team(edge: Edge) -> None:
+@pytest.fixture
+async def team(edge: Edge) -> Edge:
     project = await edge.world.project("team")
     for name in ("ann", "bob", "cy"):
         await edge.world.agent(name, ReadPolicy.SHARED, project_id=project)
+    return edge
 
 
 async def news(edge: Edge, **fields: Any) -> dict[str, Any]:
@@ -43,66 +44,66 @@ async def note(edge: Edge, text: str, **fields: Any) -> str:
     return memory_id
 
 
-async def test_the_first_call_shows_the_latest_arrivals_and_starts_from_there(edge: Edge) -> None:
-    ids = [await note(edge, f"Note {number}") for number in range(12)]
-    first = await news(edge)
+async def test_the_first_call_shows_the_latest_arrivals_and_starts_from_there(team: Edge) -> None:
+    ids = [await note(team, f"Note {number}") for number in range(12)]
+    first = await news(team)
     assert first["text"].startswith("This is your first call")
     assert ([each["id"] for each in first["entries"]], first["omitted"]) == (ids[:1:-1], 0)
-    assert (await news(edge))["text"] == "nothing new"
+    assert (await news(team))["text"] == "nothing new"
 
 
-async def test_news_go_by_arrival_and_each_agent_has_its_own(edge: Edge) -> None:
+async def test_news_go_by_arrival_and_each_agent_has_its_own(team: Edge) -> None:
     for name in ("bob", "cy"):
-        await news(edge, agent_id=name)
-    recent = await note(edge, "The gate is red")
-    old = await note(edge, "The gate was built", created_at="1999-01-01")
-    await note(edge, "My own doubts", visibility="private")
+        await news(team, agent_id=name)
+    recent = await note(team, "The gate is red")
+    old = await note(team, "The gate was built", created_at="1999-01-01")
+    await note(team, "My own doubts", visibility="private")
     for name in ("bob", "cy"):
-        assert await changes(edge, agent_id=name) == [("added", recent), ("added", old)]
-        assert await changes(edge, agent_id=name) == []
+        assert await changes(team, agent_id=name) == [("added", recent), ("added", old)]
+        assert await changes(team, agent_id=name) == []
 
 
-async def test_an_edit_a_replacement_and_each_removal_are_news(edge: Edge) -> None:
-    edited, replaced, forgotten, deleted = [await note(edge, f"Note {x}") for x in "abcd"]
-    expired = await note(edge, "Note e", ttl_seconds=60)
-    await news(edge)
-    await edge.post("/api/memory/modify", {"agent_id": "ann", "id": edited, "content": "Edited"})
-    between = await note(edge, "Note f", replaces=[replaced])
-    successor = await note(edge, "Note g", replaces=[between], agent_id="cy")
-    await edge.post("/api/memory/forget", {"agent_id": "ann", "id": forgotten})
-    await edge.post("/api/memory/delete", {"agent_id": "ann", "id": deleted})
-    edge.world.pass_time(hours=1)
-    found = await news(edge)
+async def test_an_edit_a_replacement_and_each_removal_are_news(team: Edge) -> None:
+    edited, replaced, forgotten, deleted = [await note(team, f"Note {x}") for x in "abcd"]
+    expired = await note(team, "Note e", ttl_seconds=60)
+    await news(team)
+    await team.post("/api/memory/modify", {"agent_id": "ann", "id": edited, "content": "Edited"})
+    between = await note(team, "Note f", replaces=[replaced])
+    successor = await note(team, "Note g", replaces=[between], agent_id="cy")
+    await team.post("/api/memory/forget", {"agent_id": "ann", "id": forgotten})
+    await team.post("/api/memory/delete", {"agent_id": "ann", "id": deleted})
+    team.world.pass_time(hours=1)
+    found = await news(team)
     assert [(x["change"], x["id"], x["lines"]) for x in found["entries"]] == [
         ("changed", edited, ["Edited"]),
         ("changed", successor, ["Note g"]),
         *(("removed", each, []) for each in (forgotten, deleted, expired)),
     ]
     assert found["entries"][1]["replaces"] == [replaced]
-    await edge.post("/api/memory/recover", {"agent_id": "ann", "id": deleted})
-    assert [change for change, _ in await changes(edge)] == ["added"]
+    await team.post("/api/memory/recover", {"agent_id": "ann", "id": deleted})
+    assert [change for change, _ in await changes(team)] == ["added"]
 
 
-async def test_a_section_is_changed_by_its_wording_and_not_by_its_position(edge: Edge) -> None:
-    file = StoredFile(edge, "docs/gate.md@k3j5x2", "ann")
+async def test_a_section_is_changed_by_its_wording_and_not_by_its_position(team: Edge) -> None:
+    file = StoredFile(team, "docs/gate.md@k3j5x2", "ann")
     await file.change("2018-01-01", {"Hours": "From six.\nTo ten.", "Keys": "Two", "Dogs": "No"})
-    await news(edge)
+    await news(team)
     await file.change("2020-01-01", {"Intro": "Hi", "Hours": "From six.\nTo nine.", "Keys": "Two"})
-    found = await news(edge)
+    found = await news(team)
     assert sorted((x["change"], x["heading"], x["lines"]) for x in found["entries"]) == [
         ("added", "Intro", ["Hi"]),
         ("changed", "Hours", ["- To ten.", "+ To nine."]),
         ("removed", "Dogs", ["No"]),
     ]
-    assert await changes(edge) == []
+    assert await changes(team) == []
 
 
-async def test_what_does_not_fit_comes_next(edge: Edge) -> None:
-    await news(edge)
-    ids = [await note(edge, f"Note {number} is about the gate") for number in range(9)]
+async def test_what_does_not_fit_comes_next(team: Edge) -> None:
+    await news(team)
+    ids = [await note(team, f"Note {number} is about the gate") for number in range(9)]
     heard = []
     for _ in ids:
-        page = await news(edge, max_tokens=200)
+        page = await news(team, max_tokens=200)
         assert count_tokens(page["text"]) <= 200
         heard += [each["id"] for each in page["entries"]]
         if not page["omitted"]:
@@ -111,24 +112,24 @@ async def test_what_does_not_fit_comes_next(edge: Edge) -> None:
     assert heard == ids
 
 
-async def test_what_a_filter_leaves_out_waits(edge: Edge) -> None:
-    await note(edge, "Before the first call")
-    assert await changes(edge, filters={"tags": ["urgent"]}) == []
-    plain = await note(edge, "The gate is red")
-    urgent = await note(edge, "The gate burns", tags=["urgent"])
-    assert await changes(edge, filters={"tags": ["urgent"]}) == [("added", urgent)]
-    assert await changes(edge) == [("added", plain)]
-    refused = await news(edge, filters={"as_of": "2020-01-01"})
+async def test_what_a_filter_leaves_out_waits(team: Edge) -> None:
+    await note(team, "Before the first call")
+    assert await changes(team, filters={"tags": ["urgent"]}) == []
+    plain = await note(team, "The gate is red")
+    urgent = await note(team, "The gate burns", tags=["urgent"])
+    assert await changes(team, filters={"tags": ["urgent"]}) == [("added", urgent)]
+    assert await changes(team) == [("added", plain)]
+    refused = await news(team, filters={"as_of": "2020-01-01"})
     assert refused["error"] == "as_of does not apply to news"
 
 
-async def test_two_calls_at_once_do_not_both_get_the_same_news(edge: Edge) -> None:
-    await news(edge)
-    arrived = await note(edge, "The gate is red")
+async def test_two_calls_at_once_do_not_both_get_the_same_news(team: Edge) -> None:
+    await news(team)
+    arrived = await note(team, "The gate is red")
     heard: list[tuple[str, str]] = []
 
     async def ask() -> None:
-        heard.extend(await changes(edge))
+        heard.extend(await changes(team))
 
     async with trio.open_nursery() as nursery:
         for _ in range(3):
@@ -136,14 +137,14 @@ async def test_two_calls_at_once_do_not_both_get_the_same_news(edge: Edge) -> No
     assert heard == [("added", arrived)]
 
 
-async def test_each_user_has_a_position_which_her_erasure_removes(edge: Edge) -> None:
+async def test_each_user_has_a_position_which_her_erasure_removes(team: Edge) -> None:
     for user in ("ada", "eve"):
-        await news(edge, user_id=user)
-    hers = await note(edge, "Ada likes tea", agent_id="bob", user_id="ada")
-    assert await changes(edge, user_id="eve") == []
-    assert await changes(edge, user_id="ada") == [("added", hers)]
+        await news(team, user_id=user)
+    hers = await note(team, "Ada likes tea", agent_id="bob", user_id="ada")
+    assert await changes(team, user_id="eve") == []
+    assert await changes(team, user_id="ada") == [("added", hers)]
     erasure = {"user_id": "ada", "agent_id": "bob", "wait": False}
-    begun = (await edge.post("/api/erasures/user", erasure)).json()
-    await driver.drive(edge.services.erasure, begun["erasure_id"])
-    assert [row[0] for row in await edge.world.rows("SELECT user_id FROM subscriptions")] == ["eve"]
-    assert await edge.world.value("SELECT count(*) FROM watched_memories") == 0
+    begun = (await team.post("/api/erasures/user", erasure)).json()
+    await driver.drive(team.services.erasure, begun["erasure_id"])
+    assert [row[0] for row in await team.world.rows("SELECT user_id FROM subscriptions")] == ["eve"]
+    assert await team.world.value("SELECT count(*) FROM watched_memories") == 0

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import pytest
 
-from storage.model import ReadPolicy, id_text, parse_id
+from storage.model import ReadPolicy, id_text
 from tests.support.file_histories import store_history
 from tests.support.mcp_calls import tool, tool_text
 from tests.support.services import Edge, edge
@@ -93,8 +93,7 @@ async def test_a_wrong_combination_is_named(
     assert (await tool(edge, "list_memories", arguments))["error"].startswith(error)
 
 
-@pytest.mark.usefixtures("short")
-async def test_a_mistyped_filter_names_what_exists(edge: Edge) -> None:
+async def test_a_mistyped_filter_names_what_exists(edge: Edge, short: list[str]) -> None:
     hint = "no such file or thread; there are: docs/gate.md"
     assert await said(edge, "list_memories", sequence="gates.md") == f"no memories\n{hint}"
     assert (await said(edge, "recall", query="gate", sequence="gates.md")).endswith(f"\n{hint}")
@@ -158,16 +157,19 @@ async def test_every_tool_takes_a_short_id(edge: Edge, short: list[str]) -> None
 
 async def namesake(edge: Edge, of: str, agent: str, **fields: Any) -> str:
     """Store a memory whose id starts like another one."""
-    made = parse_id(await note(edge, agent, f"A namesake of {agent}", **fields), "id")
-    renamed = bytes.fromhex(of[:8]) + made[4:]
-    await edge.world.change("DELETE FROM embeddings WHERE memory_id = $1", made)
-    await edge.world.change("DELETE FROM memory_jobs WHERE memory_id = $1", made)
-    await edge.world.change("UPDATE memories SET id = $2 WHERE id = $1", made, renamed)
-    return id_text(renamed)
+    made = (await note(edge, agent, f"A namesake of {agent}", **fields)).replace("-", "")
+    renamed = of[:8] + made[8:]
+    for table in ("embeddings", "memory_jobs"):
+        await edge.world.change(f"DELETE FROM {table} WHERE memory_id = decode('{made}', 'hex')")
+    await edge.world.change(
+        f"UPDATE memories SET id = decode('{renamed}', 'hex') WHERE id = decode('{made}', 'hex')"
+    )
+    return id_text(bytes.fromhex(renamed))
 
 
-@pytest.mark.usefixtures("short")
-async def test_a_short_id_stands_only_for_what_the_caller_may_read(edge: Edge) -> None:
+async def test_a_short_id_stands_only_for_what_the_caller_may_read(
+    edge: Edge, short: list[str]
+) -> None:
     own = await note(edge, "bob", "The budget is tight")
     hidden = await note(edge, "ann", "Doubts", visibility="private")
     assert await said(edge, "get_memory", id=hidden[:8]) == "not_found: memory not found"

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.postgres
 
 ROOT: Final = Path(__file__).parents[3]
 BUYER: Final = "/mcp?agent=buyer"
-ID: Final = re.compile("[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+ID: Final = re.compile(r"\[([0-9a-f]{8})\]")
 ROWS: Final = [f"Row {number} lists a supplier of screws and washers." for number in range(900)]
 CATALOGUE: Final = "\n".join(
     [*ROWS[:500], "Tarn sells brakes for 14 euros.", *ROWS[500:], "So we order on Monday."]
@@ -113,7 +113,7 @@ async def test_neighbours_have_their_authors_and_stay_short(edge: Edge) -> None:
     )
     assert (after["side"], after["who"]) == ("after", "user")
     assert "before, from checker: " in text
-    assert f"use get_memory for the full text; id {before['id']}" in text
+    assert f"use get_memory for the full text; id {before['id'][:8]})" in text
     assert text.endswith("after, from checker, said by user: No, an hour later.")
     assert len(text) < 1_300
 
@@ -129,10 +129,10 @@ async def test_every_memory_names_its_author_and_its_session(edge: Edge) -> None
         ("get_memory", {"id": turn["id"]}),
     ):
         text = await tool_text(edge, name, given, place=BUYER)
-        assert f", turn, from scout, session run-1; id {turn['id']})" in text, name
+        assert f", turn, from scout, session run-1; id {turn['id'][:8]})" in text, name
     version = (await tool(edge, "get_memory", {"id": own}, place=BUYER))["version"]
     assert (await tool_text(edge, "get_memory", {"id": own}, place=BUYER)).endswith(
-        f", fact, version {version}; id {own})"
+        f", fact, version {version}; id {own[:8]})"
     )
 
 
@@ -156,7 +156,7 @@ async def test_a_run_of_long_turns_is_listed_once_and_in_order(
     await found_team(edge)
     for number in range(7):
         await say(edge, agents[number % len(agents)], f"{number} " + " ".join(ROWS[:250]))
-    given: dict[str, Any] = {"sequence": "run-1"}
+    given: dict[str, Any] = {"sequence": "run-1", "max_tokens": 10_000}
     pages = []
     for _ in range(7):
         page = await tool(edge, "list_memories", given, place=BUYER)
@@ -207,9 +207,10 @@ async def test_a_correction_confirms_what_it_replaced(edge: Edge) -> None:
     theirs = await note(edge, "scout", "Kessa has motors in stock")
     own = await note(edge, "buyer", " ".join(ROWS[:9]))
     found, text = await both(edge, "remember", content="Kessa has no motors", replaces=[theirs])
-    assert (
-        text == f"stored: {found['id']}\n   replaced {theirs} from scout: Kessa has motors in stock"
-    )
+    assert text.splitlines() == [
+        f"stored: {found['id'][:8]}",
+        f"   replaced {theirs[:8]} from scout: Kessa has motors in stock",
+    ]
     assert found["replaces"] == [
         {"id": theirs, "agent": "scout", "content": "Kessa has motors in stock"}
     ]
@@ -221,7 +222,7 @@ async def test_a_correction_confirms_what_it_replaced(edge: Edge) -> None:
     found, text = await both(edge, "remember_many", memories=items)
     assert ["replaces" in each for each in found["results"]] == [False, True, False]
     (confirmed,) = (line for line in text.splitlines() if line.startswith(" "))
-    assert confirmed == f"   replaced {own}: {' '.join(ROWS)[:100]}…"
+    assert confirmed == f"   replaced {own[:8]}: {' '.join(ROWS)[:100]}…"
 
 
 async def test_a_correction_that_the_author_does_not_read_is_not_called_a_replacement(
@@ -233,7 +234,7 @@ async def test_a_correction_that_the_author_does_not_read_is_not_called_a_replac
     theirs = await note(edge, "hermit", "Kessa has motors in stock")
     found, text = await both(edge, "remember", content="Kessa has no motors", replaces=[theirs])
     assert found["replaces"][0]["still_current"] is True
-    assert f"recorded as a correction of {theirs} from hermit, which stays current here" in text
+    assert f"recorded as a correction of {theirs[:8]} from hermit, which stays current here" in text
     assert "error" not in await tool(edge, "get_memory", {"id": theirs}, place=BUYER)
 
 

@@ -342,8 +342,10 @@ async def ask(edge: Edge, route: ServedRoute, who: str, field: str, target: str)
         given["filters"] = {field.removeprefix("filters."): target}
         if operation == "modify":
             del given["id"]
-        else:
-            given |= {"query": "x"} if operation in ("recall", "context") else {"dry_run": True}
+        elif operation in ("recall", "context"):
+            given["query"] = "x"
+        elif hasattr(route.fields, "dry_run"):
+            given["dry_run"] = True
     else:
         given[field] = [target] if field in ("ids", "memories") else target
     if operation == "recall":

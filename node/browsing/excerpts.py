@@ -88,6 +88,8 @@ class ExcerptWriter:
 
     def _facts(self, excerpt: Excerpt, memory: Memory) -> list[str]:
         period = self.day(excerpt.began_at or memory.began_at)
+        if (dated := self.day(memory.created_at)) < period:  # such as a release in a changelog
+            period = f"{dated}, in place from {period}"
         if memory.superseded_at is not None:
             period += f" until {self.day(memory.superseded_at)}"
         facts = [period]

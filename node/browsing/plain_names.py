@@ -39,6 +39,8 @@ async def with_stored_name(context: IndexContext, agent: AgentProfile, filters: 
         return filters
     existing = [each for each in files if each.holds]
     candidates = [each.sequence for each in existing or files]
+    if len(candidates) > 1 and not existing and filters.as_of is not None:
+        return filters  # each of them is empty at that time
     if len(candidates) > 1:
         listed = ", ".join(shortest_names(candidates)[:MAX_CANDIDATES])
         raise InvalidInput(f"sequence matches {len(candidates)} files; use one of these: {listed}")

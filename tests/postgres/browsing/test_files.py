@@ -81,6 +81,7 @@ async def test_an_ambiguous_name_lists_the_files_that_the_agent_may_read(edge: E
     )
     assert len(await listed(edge, sequence="api/index.md")) == 1
     assert await listed(edge, sequence="hr/index.md") == []
+    assert await listed(edge, sequence="index.md", as_of="2010-01-01") == []
     assert await listed(edge, sequence="old/index.md", as_of="2020-06-01") == ["A\n\nb"]
 
 
@@ -131,6 +132,13 @@ async def test_a_search_shows_the_lines_with_their_file_and_heading(edge: Edge) 
     assert (await ask(edge, "find", text="python 2.7"))["text"] == "nothing found"
     (then,) = (await ask(edge, "find", text="2.7", filters={"as_of": "2019-01-01"}))["entries"]
     assert (then["id"], then["held_until"][:10]) == (ids["Versions"][0], "2020-01-01")
+
+
+async def test_a_section_that_is_older_than_its_place_has_both_dates(edge: Edge) -> None:
+    await store_history(edge, "app/CHANGELOG.md@aaaaaa", {"2020-01-01": {"1.0": "A fix."}})
+    await edge.world.change("UPDATE memories SET held_from = '2021-01-01T00:00Z'")
+    found = await ask(edge, "find", text="fix")
+    assert "1.0 (2020-01-01, in place from 2021-01-01; id " in found["text"]
 
 
 async def test_a_search_of_all_wordings_says_when_a_line_came_and_went(edge: Edge) -> None:

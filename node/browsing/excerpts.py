@@ -72,7 +72,7 @@ class ExcerptWriter:
             words.append(self._place(excerpt.memory))
             about = f"{', '.join(self._facts(excerpt, excerpt.memory))}; {about}"
         title = " ".join(filter(None, [*words, f"({about})"]))
-        return "\n  ".join([title, *excerpt.lines])
+        return "\n  ".join([title, *filter(str.strip, excerpt.lines)])
 
     def day(self, moment: datetime) -> str:
         """The date that the reader has at a time."""

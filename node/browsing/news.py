@@ -20,6 +20,7 @@ from node.browsing.changes import difference
 from node.browsing.excerpts import Excerpt
 from node.browsing.texts import heading_and_body, start_of
 from node.index.context import IndexContext
+from storage.file_names import file_of
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile, Memory, MemoryId
 from storage.postgres.pool import Tx
@@ -135,12 +136,13 @@ def _excerpt(item: _Item, readable: Mapping[MemoryId, Memory]) -> Excerpt:
     memory = readable.get(item.id)
     if memory is None:
         return Excerpt(item.id, None, change="removed")
-    heading, body = heading_and_body(memory)
+    _, body = heading_and_body(memory)
     excerpt = Excerpt.of(memory, [start_of(body)], "changed")
     if item.is_gone:
         return replace(excerpt, change="removed")
     if not item.replaces:
         return excerpt if item.fresh and item.fresh.is_known else replace(excerpt, change="added")
     old = readable.get(item.replaces[0])
-    lines = difference([old], [memory]) if old and heading else ()
+    is_of_file = file_of(memory.sequence, memory.source_id) is not None
+    lines = difference([old], [memory]) if old and is_of_file else ()
     return replace(excerpt, lines=lines or excerpt.lines, replaces=item.replaces)

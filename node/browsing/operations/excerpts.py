@@ -35,6 +35,8 @@ from storage.rows.memory import browsing, memory_lists
 
 MAX_SECTIONS: Final = 20_000
 """The longest file or thread that a diff compares."""
+MIN_EXCERPT_TOKENS: Final = 15
+"""What the date and the id of an excerpt take."""
 FIRST_NEWS: Final = "This is your first call, so news start now. The latest arrivals:"
 _INSTANT: Final = timedelta(milliseconds=1)
 
@@ -133,7 +135,9 @@ async def find(call: Call, given: FindInput) -> Excerpts:
     context = call.services.index
     agent = call.viewer(given.agent_id)
     filters = await stored_filters(call, agent, given.filters, given.repository)
-    memories = await context.db.read(
+    start = given.cursor or 0
+    end = min(start + given.max_tokens // MIN_EXCERPT_TOKENS, MAX_MEMORIES)
+    total, memories = await context.db.read(
         browsing.containing,
         context.agents.viewer(agent),
         context.now(),
@@ -141,18 +145,17 @@ async def find(call: Call, given: FindInput) -> Excerpts:
         filters.ending_at_as_of() if given.include_superseded else filters,
         superseded=given.include_superseded,
         limit=MAX_MEMORIES + 1,
+        part=slice(MAX_MEMORIES) if given.include_superseded else slice(start, end),
     )
     page = await _Page.begin(call, agent, given)
-    if not memories:
+    if not total:
         return page.empty("nothing found", *await unknown_labels(context, agent, filters))
-    if len(memories) > MAX_MEMORIES:
+    if total > MAX_MEMORIES:
         page.say(f"only the first {MAX_MEMORIES} memories with it count; add filters")
-        del memories[MAX_MEMORIES:]
     if given.include_superseded:
-        periods = periods_with(memories, given.text)
-        return page.of(periods, len(periods), given.cursor)
+        return page.of(periods_with(memories, given.text), given.cursor)
     excerpts = (excerpt_with(each, given.text) for each in memories)
-    return page.of(excerpts, len(memories), given.cursor)
+    return page.continuing(excerpts, start, min(total, MAX_MEMORIES))
 
 
 @operation(
@@ -196,7 +199,7 @@ async def diff(call: Call, given: DiffInput) -> Excerpts:
         hints = await unknown_labels(context, agent, replace(filters, as_of=None))
         raise NotFound(next(iter(hints), "no such file or thread"))
     page = await _Page.begin(call, agent, given, names_file=False)
-    return page.of(changes, len(changes), given.cursor) if changes else page.empty("no changes")
+    return page.of(changes, given.cursor) if changes else page.empty("no changes")
 
 
 @operation(
@@ -217,7 +220,8 @@ async def versions(call: Call, given: VersionsInput) -> Excerpts:
     if not found:
         raise NotFound("memory not found")
     page = await _Page.begin(call, agent, given, names_file=False)
-    return page.of(version_excerpts(found), len(found), given.cursor)
+    start = given.cursor or 0
+    return page.continuing(islice(version_excerpts(found), start, None), start, len(found))
 
 
 @operation(Permission.RECALL, Route("POST", "/api/memories/news"), rate="recall", reach="within")
@@ -275,10 +279,14 @@ class _Page:
             self.say(each)
         return self.result((), 0, "")
 
-    def of(self, excerpts: Iterable[Excerpt], total: int, cursor: int | None) -> Excerpts:
+    def of(self, excerpts: Sequence[Excerpt], cursor: int | None) -> Excerpts:
         """The answer with the excerpts after a cursor that fit."""
         start = cursor or 0
-        shown = self.writer.fitting(islice(excerpts, start, None), self._budget)
+        return self.continuing(excerpts[start:], start, len(excerpts))
+
+    def continuing(self, excerpts: Iterable[Excerpt], start: int, total: int) -> Excerpts:
+        """The answer with the leading excerpts that fit, whose first has the index `start`."""
+        shown = self.writer.fitting(excerpts, self._budget)
         end = start + len(shown)
         found = self.result(shown, max(total - end, 0), f" with cursor {end}")
         if found.omitted:

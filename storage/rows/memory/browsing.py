@@ -80,15 +80,19 @@ async def containing(
     *,
     superseded: bool,
     limit: int,
-) -> list[Memory]:
-    """The memories with a text, in any letter case: sequences in order, then the newest others."""
+    part: slice,
+) -> tuple[int, list[Memory]]:
+    """How many memories have a text in any letter case, up to `limit`, and a part of them.
+
+    Sequences are in their order, and the other memories follow newest first.
+    """
     await tx.execute(memories.SQL.plan_for_values)
     listed = _listed(viewer, now, filters, superseded=superseded)
     rows = await tx.fetch(SQL.containing, text=text, is_ascii=text.isascii(), limit=limit, **listed)
-    ids = [row["id"] for row in rows]
+    ids = [row["id"] for row in rows[part]]
     found = await memory_lists.visible_by_ids(tx, ids, viewer, now, superseded=True)
     by_id = {each.id: each for each in found}
-    return [by_id[each] for each in ids]
+    return len(rows), [by_id[each] for each in ids]
 
 
 async def versions(tx: Tx, viewer: Viewer, now: datetime, memory_id: MemoryId) -> list[Memory]:

@@ -39,7 +39,7 @@ async def test_a_peer_has_the_versions_and_the_news_of_the_author(aged):
     async def is_replaced():
         return "superseded_at" in (await said(bob, "get_memory", id=old.hex()[:8])).fields
 
-    await bob.holds(TEN)
+    await bob.holds(SIX, TEN)
     await until(is_replaced, "bob has the mark")
 
     async def seen_by(member):

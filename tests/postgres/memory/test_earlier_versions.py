@@ -86,7 +86,7 @@ async def test_forgetting_a_note_without_a_user_names_what_is_current_again(serv
     nantes, graz, _ = await chain(served)
     printed = (await run(served, "forget", "--tag", "new", "--yes")).stdout
     assert printed == f"forgotten  1\ncurrent again  {graz}\n"
-    assert (await tool_text(served, "forget", {"ids": [graz]})).endswith(f"again: {nantes}")
+    assert (await tool_text(served, "forget", {"ids": [graz]})).endswith(f"again: {nantes[:8]}")
 
 
 async def test_the_earlier_values_of_a_claim_go(edge: Edge) -> None:

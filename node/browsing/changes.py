@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import pairwise
 
 from node.browsing.excerpts import Excerpt
 from node.browsing.texts import heading_and_body, line_diff, start_of
@@ -46,7 +45,7 @@ def changes_between(
 
 def version_excerpts(versions: Sequence[Memory]) -> Iterator[Excerpt]:
     """The first version whole, and each later one as a line diff if that is shorter."""
-    for previous, version in pairwise([None, *versions]):
+    for previous, version in zip([None, *versions], versions, strict=False):
         body = _body([version])
         lines = [] if previous is None else difference([previous], [version])
         if lines and len("".join(lines)) < len(body):

@@ -64,7 +64,7 @@ class ExcerptWriter:
 
     def text(self, excerpt: Excerpt) -> str:
         """Such as `changed docs/gate.md > Hours (2026-08-01; id 1b4e28ba)`, and its lines."""
-        words = [excerpt.change or ""]
+        words: list[str | None] = [excerpt.change]
         about = f"id {self._id(excerpt.id)}"
         if excerpt.replaces:
             about += f", was {', '.join(map(self._id, excerpt.replaces))}"

@@ -119,7 +119,7 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
     @property
     def superseded_at(self) -> datetime | None:
         """When its memory stopped being true, in a context of an earlier time."""
-        details = self.memory and self.memory.details
+        details = None if self.memory is None else self.memory.details
         if details is None or details.superseded_ms is None:
             return None
         return from_ms(details.superseded_ms)

@@ -450,6 +450,12 @@ BEGIN
     RETURN NEW;
 END $$;
 
+CREATE FUNCTION public.file_name(sequence text) RETURNS text
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    AS $$
+    SELECT split_part(left(sequence, -7), '/', -1)
+$$;
+
 CREATE FUNCTION public.first_moment(day text) RETURNS timestamp with time zone
     LANGUAGE sql STABLE
     AS $$
@@ -2434,7 +2440,8 @@ CREATE TABLE public.watched_memories (
     memory_id public.memory_id NOT NULL,
     number bigint NOT NULL,
     version bigint,
-    at timestamp with time zone NOT NULL
+    at timestamp with time zone NOT NULL,
+    digest bytea
 );
 
 CREATE TABLE public.withdrawals (
@@ -2914,6 +2921,8 @@ CREATE INDEX memories_decided ON public.memories USING btree (agent_id, id) WHER
 CREATE INDEX memories_deleted ON public.memories USING btree (deleted_at, id) WHERE (deleted_at IS NOT NULL);
 
 CREATE INDEX memories_expires ON public.memories USING btree (expires_at) WHERE ((expires_at IS NOT NULL) AND (deleted_at IS NULL));
+
+CREATE INDEX memories_files ON public.memories USING btree (public.file_name(sequence), sequence) WHERE (sequence ~ '@[a-z2-7]{6}$'::text);
 
 CREATE INDEX memories_former_ids ON public.memories USING gin (former_ids) WITH (fastupdate=off) WHERE (former_ids IS NOT NULL);
 

@@ -103,6 +103,9 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
     "modify": {"id": "0" * 32, "pinned": True},
     "settle_decision": {"id": "0" * 32, "replace": False},
     "recover": {"id": "0" * 32},
+    "find": {"text": "x"},
+    "diff": {"sequence": "x", "since": "2020-01-01"},
+    "versions": {"id": "0" * 32},
     "get_many": {"ids": ["0" * 32]},
     "put_items": {"items": [{"namespace": ["a"], "key": "x", "value": {}}]},
     "refresh_items": {"namespaces": [["a"]]},
@@ -339,8 +342,10 @@ async def ask(edge: Edge, route: ServedRoute, who: str, field: str, target: str)
         given["filters"] = {field.removeprefix("filters."): target}
         if operation == "modify":
             del given["id"]
-        else:
-            given |= {"query": "x"} if operation in ("recall", "context") else {"dry_run": True}
+        elif operation in ("recall", "context"):
+            given["query"] = "x"
+        elif hasattr(route.fields, "dry_run"):
+            given["dry_run"] = True
     else:
         given[field] = [target] if field in ("ids", "memories") else target
     if operation == "recall":

@@ -18,6 +18,8 @@ from storage.errors import ContentTooLarge, InvalidInput
 from storage.model import compose, find_id
 
 HASH_VERSION: Final = 1
+FIELD_DIGEST: Final = 8
+"""Bytes of each field in a source digest."""
 MAX_BYTES: Final = 1 << 20
 SLICE: Final = 1 << 15
 """Characters that are collapsed per batch, in 0.3 ms."""
@@ -168,3 +170,10 @@ def _fold(collapsed: str) -> str:
 def _check_size(text: str, max_bytes: int) -> None:
     if len(text) > max_bytes or len(text.encode("utf-8")) > max_bytes:
         raise ContentTooLarge(f"content exceeds {max_bytes} bytes")
+
+
+def field_digest(text: str) -> bytes:
+    """The part of a source digest for one field."""
+    return sha256(text.encode()).digest()[:FIELD_DIGEST]
+
+

@@ -1,11 +1,12 @@
-"""Finds the day of a daily note in its path, as in `2024_03_05.md` or `2024/03/05.md`."""
+"""Finds the day of a daily note in its path, as in `2024/03/05.md`, and that of a heading."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -61,6 +62,31 @@ def date_in_path(path: Path) -> str | None:
         return dates.pop() if len(dates) == 1 else None
     match = re.search(_IN_FOLDERS, fold(f"{path.parent.resolve()}/{path.stem}"))
     return _iso_date(match) if match else None
+
+
+def time_of_headings(titles: Sequence[str], order: str | None) -> datetime | None:
+    """The time of the innermost heading with a past date, as in `1.2.0 (2024-03-05)`.
+
+    `order` is as in `Times`. Of several dates in one heading, the latest counts.
+    """
+    for title in reversed(titles):
+        moments = (_moment_of_day(written, order) for written in _dates_in_heading(title))
+        if past := [each for each in moments if each and EPOCH <= each <= datetime.now(UTC)]:
+            return max(past)
+    return None
+
+
+@lru_cache(4_096)
+def _dates_in_heading(title: str) -> set[str]:
+    return dates_in(title) if re.search(_YEAR, title) else set()
+
+
+def _moment_of_day(written: str, order: str | None) -> datetime | None:
+    """None if the date is ambiguous, or if there is no such day."""
+    try:
+        return moment_of(Times(order).parse(written, note=lambda _: None), "created_at")
+    except ValueError:
+        return None
 
 
 def _iso_date(match: re.Match[str]) -> str:

@@ -18,6 +18,7 @@ import hashlib
 import os
 import re
 from base64 import b32encode
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
@@ -27,6 +28,8 @@ from unicodedata import normalize
 
 MAX_LABEL: Final = 250
 """Maximum bytes of a `source_id` or `sequence`; a longer one is shortened and ends in a hash."""
+KEPT_CHARS: Final = 60
+"""What a shortened label keeps of its start, and of its end."""
 LEVEL: Final = 6
 """Characters per level of a path: 30 bits, and only siblings can be confused."""
 MAX_LEVELS: Final = 20
@@ -84,6 +87,13 @@ def trail_of(source_id: str) -> str | None:
     return found[1] if found and "#" in source_id else None
 
 
+def names_in_source_ids(sources: Iterable[Path]) -> list[str]:
+    """Texts of which each memory from these sources has one in its source id, from any release."""
+    origins = [Origin.of(source) for source in sources]
+    trails = [f"@{trail}" for each in origins for trail in (each.trail, each.earlier_trail)]
+    return trails + [normalize("NFC", each.path)[:KEPT_CHARS] for each in origins]
+
+
 @cache
 def _machine() -> str:
     """What tells this machine from others; empty in a container, which is new at each start.
@@ -117,7 +127,8 @@ def label(text: str) -> str:
     """A text that is short enough for a label. Stored ids depend on how it is shortened."""
     if len(text.encode()) <= MAX_LABEL:
         return text
-    return f"{text[:60]}…{text[-60:]}~{hashlib.sha256(text.encode()).hexdigest()[:16]}"
+    digest = hashlib.sha256(text.encode()).hexdigest()[:16]
+    return f"{text[:KEPT_CHARS]}…{text[-KEPT_CHARS:]}~{digest}"
 
 
 def readable(name: str) -> str:

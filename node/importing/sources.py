@@ -13,14 +13,15 @@ import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from functools import cache, partial
 from itertools import groupby
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 from unicodedata import is_normalized
 
 from node.importing.fitting import fitted
-from node.importing.note_dates import orders_in_folder
+from node.importing.note_dates import orders_in_folder, time_of_headings
 from node.importing.notes import EMPTY_NOTE, read_note
 from node.importing.origins import Origin, label, readable
 from node.importing.parsers.formats import BY_SUFFIX, FORMATS, FileFormat
@@ -58,6 +59,8 @@ class ImportItem:
     place: str
     body: dict[str, Any]
     trail: str = field(default="", compare=False)  # identifies its file; see `origins`
+    file: Path | None = field(default=None, compare=False)  # resolved; only for a section
+    heading_date: datetime | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +93,10 @@ class ReadOptions:
     projects: Collection[str] = ()  # the node's, in lower case
     share: bool = False  # also transcripts of coding assistants
     model_tokens: int | None = None  # how much of a text the node's model reads
+    ignored: Collection[Path] = frozenset()  # resolved files and folders that are left out
+    only_documents: bool = False
+    documents: dict[tuple[Path, str], tuple[list[Entry], Findings]] | None = None
+    """Keeps what was read of each document, so that a further reading parses none again."""
 
 
 @dataclass(slots=True)
@@ -111,6 +118,57 @@ class Findings:
 
     def note(self, text: str, place: str, count: int = 1) -> None:
         add_note(self.notes, text, place, count, MAX_NOTES)
+
+
+    def for_another_file(self) -> Findings:
+        """Empty findings that know what these know of folders."""
+        return replace(self, notes={}, complete=set(), private=set())
+
+    def add(self, other: Findings) -> None:
+        for text, (place, count) in other.notes.items():
+            self.note(text, place, count)
+        self.complete |= other.complete
+        self.private |= other.private
+
+
+class Version(NamedTuple):
+    """An earlier version of a document."""
+
+    sections: list[ImportItem]
+    is_private: bool  # its front matter keeps it from others, or cannot be understood
+
+
+def _format_of(file: Path, options: ReadOptions) -> FileFormat | None:
+    return FORMATS[options.format] if options.format else BY_SUFFIX.get(file.suffix.lower())
+
+
+def is_document(file: Path, options: ReadOptions) -> bool:
+    """Whether a file with this name is read as sections."""
+    format_ = _format_of(file, options)
+    return format_ is not None and format_.is_document
+
+
+def read_version(
+    copy: Path,
+    path: Path,
+    name: str,
+    extras: Mapping[str, Any],
+    options: ReadOptions,
+    present: Findings,
+) -> Version:
+    """Read a `copy` of what the document at `path` once was; `name` is for the report."""
+    findings = Findings(
+        date_orders=lambda _: present.date_orders(path.parent),
+        is_in_export=lambda _: present.is_in_export(path.parent),
+    )
+    format_ = _format_of(path, options)
+    assert format_ is not None
+    entries = [*_Reading(extras, options, findings).parse(copy, name, format_, Origin.of(path))]
+    items = [each for each in entries if isinstance(each, ImportItem)]
+    is_refused = not items and any(each.place == f"{name}:1" for each in entries)
+    has_user = any("user_id" in each.body for each in items)
+    sections = [each for each in items if each.file is not None]
+    return Version(sections, is_private=bool(findings.private) or is_refused or has_user)
 
 
 def read_items(
@@ -135,13 +193,9 @@ class _Reading:
     options: ReadOptions
     findings: Findings
 
-    def _format(self, file: Path) -> FileFormat | None:
-        given = self.options.format
-        return FORMATS[given] if given else BY_SUFFIX.get(file.suffix.lower())
-
     def named_file(self, file: Path, origin: Origin | None) -> Iterator[Entry]:
         """Unlike a file in a folder, one that the user named is skipped only as an empty note."""
-        format_ = self._format(file)
+        format_ = _format_of(file, self.options)
         if format_ is None and file.suffix.lower() in _TEXT_IF_NAMED:
             format_ = FORMATS["text"]
         if format_ is None:
@@ -165,6 +219,8 @@ class _Reading:
             name = f"{inside}{file.name}"
             if file.name.startswith((".", "~$")):  # `~$`: Office's lock files
                 self.findings.note("left out: hidden files and folders", readable(name))
+            elif root / name in self.options.ignored:
+                self.findings.note("left out: what git ignores", readable(name))
             elif file.is_symlink() and not file.is_file():
                 yield SkippedFile(readable(name), _why_not_followed(file, root))
             elif file.is_dir():
@@ -173,12 +229,27 @@ class _Reading:
                 yield SkippedFile(readable(name), "is not a regular file")
             elif not file.resolve().is_relative_to(root):
                 yield ImportFault(readable(name), LINK_OUT)
-            elif (format_ := self._format(file)) is None:
+            elif (format_ := _format_of(file, self.options)) is None:
                 yield SkippedFile(readable(name), _why_skipped(file))
             else:
                 yield from self._file(file, name, format_)
 
     def _file(
+        self, path: Path, given_name: str, format_: FileFormat, origin: Origin | None = None
+    ) -> Iterator[Entry]:
+        documents = self.options.documents
+        if documents is None or origin is not None or not format_.is_document:
+            if not self.options.only_documents:
+                yield from self.parse(path, given_name, format_, origin)
+            return
+        if (path, given_name) not in documents:
+            own = replace(self, findings=self.findings.for_another_file())
+            documents[path, given_name] = [*own.parse(path, given_name, format_)], own.findings
+        entries, findings = documents[path, given_name]
+        self.findings.add(findings)
+        yield from entries
+
+    def parse(
         self, path: Path, given_name: str, format_: FileFormat, origin: Origin | None = None
     ) -> Iterator[Entry]:
         name = readable(given_name)
@@ -187,7 +258,8 @@ class _Reading:
             return
         options = self.options
         title = readable(path.stem).strip()
-        if origin is not None or _MEANINGLESS_NAME.fullmatch(title):
+        is_piped = origin is not None and not origin.trail
+        if is_piped or _MEANINGLESS_NAME.fullmatch(title):
             title = ""
         file = SourceFile(
             path,
@@ -203,7 +275,8 @@ class _Reading:
         results = format_.read(file)
         if format_.is_for_notes:
             results = read_note(results, file, self.findings.date_orders)
-        is_of_export = bool(origin.trail) and self.findings.is_in_export(path.resolve().parent)
+        resolved = path.resolve()
+        is_of_export = not is_piped and self.findings.is_in_export(resolved.parent)
         is_empty = True
         is_complete = True
         for each in results:
@@ -222,7 +295,11 @@ class _Reading:
                         body["local_time"] = local
                     if "previous_source_ids" in body and (tags := part.fields.get("tags")):
                         body["file_tags"] = tags
-                    yield ImportItem(f"{name}{part.at}", body, origin.trail)
+                    item = ImportItem(f"{name}{part.at}", body, origin.trail)
+                    if format_.is_document and not is_piped and _is_plain_section(part):
+                        dated = time_of_headings(part.titles, options.date_order)
+                        item = replace(item, file=resolved, heading_date=dated)
+                    yield item
                 continue
             if found != Skipped(EMPTY_NOTE):  # `--sync` deletes what an emptied note once had
                 is_complete = False
@@ -248,6 +325,12 @@ class _Reading:
             return False
         identity = hash(tuple(fields.get(name) for name in ("source_id", "source_type", "user_id")))
         return self.findings.identities.setdefault(identity, text) != text
+
+
+def _is_plain_section(piece: Piece) -> bool:
+    """Whether it is a section whose front matter gives it no identity, place or user."""
+    own = ("id", "source_id", "idempotency_key", "sequence", "position", "user_id")
+    return piece.is_section and piece.conversation is None and piece.fields.keys().isdisjoint(own)
 
 
 def _has_own_rules(piece: Piece) -> bool:

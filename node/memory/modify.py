@@ -24,19 +24,8 @@ from node.memory.forget import checked_filters, missing
 from node.memory.imports.earlier_imports import Earlier, key_of
 from node.memory.soft_delete import expire_rows, hide_rows
 from node.memory.superseding.replacement import release
-from node.memory.writing.drafts import (
-    DEFAULT_TYPE,
-    SOURCE_FIELDS,
-    Draft,
-    PreparedDraft,
-    as_stored,
-    check_type_and_tags,
-    digest_parts,
-    field_digest,
-    normal_content,
-    pop_suppressed,
-    with_source_tags,
-)
+from node.memory.writing.drafts import DEFAULT_TYPE, SOURCE_FIELDS, Draft, PreparedDraft, as_stored, check_type_and_tags, digest_parts, normal_content, pop_suppressed, with_source_tags
+from storage.content import field_digest
 from node.memory.writing.versions import revise
 from node.memory.writing.writer import RememberResult
 from storage.content import NormalContent

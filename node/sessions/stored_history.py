@@ -10,7 +10,8 @@ from msgspec import structs
 from mnemesh.client.chat import DOCUMENT, TOOL
 from node.memory.context import WriteContext
 from node.memory.writing import late_writes
-from node.memory.writing.drafts import Draft, field_digest
+from node.memory.writing.drafts import Draft
+from storage.content import field_digest
 from node.memory.writing.remember import Turn
 from node.sessions.conversation import Conversation, Message, StoredTurn
 from node.sessions.history import Continuation, continuation, sends_only_new

@@ -22,7 +22,7 @@ from msgspec import structs
 from mnemesh.client.chat import shortened
 from mnemesh.private_text import TAG
 from mnemesh.scrub import without_context, without_credentials, without_embedded
-from node.memory.writing.drafts import field_digest
+from storage.content import field_digest
 from node.memory.writing.remember import Turn
 from node.memory.writing.scrubbing import Scrubbed
 from node.sessions.conversation import Message

@@ -27,6 +27,7 @@ class ImportArguments:
     share: bool
     no_scrub: bool
     sync: bool
+    history: bool = False
     delete_missing: bool
     yes: bool
     restore: bool
@@ -42,10 +43,15 @@ class ImportArguments:
             raise click.UsageError("--general and --user cannot be combined")
         if self.from_user is not None and self.user_id is None:
             raise click.UsageError("--from-user requires --user")
-        if self.yes and not self.sync:
+        if self.yes and not self.syncs:
             raise click.UsageError("--yes requires --sync")
-        if self.delete_missing and not self.sync:
+        if self.delete_missing and not self.syncs:
             raise click.UsageError("--delete-missing requires --sync")
+
+    @property
+    def syncs(self) -> bool:
+        """Whether the memories of removed sections are deleted, or with history superseded."""
+        return self.sync or self.history
 
     @property
     def receiving_agent(self) -> str | None:

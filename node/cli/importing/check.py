@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterator, Mapping
 from hashlib import sha256
 from typing import Any
 
-from node.cli.importing.run import Confirmed, Items, Summary, batches
+from node.cli.importing.run import Items
+from node.importing.summary import Confirmed, Summary, batches
 from node.cli.node_api import Node
 from node.cli.progress import shown_progress
 from node.importing.sources import ImportItem, SkippedFile

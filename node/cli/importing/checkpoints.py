@@ -66,6 +66,9 @@ class ProgressFile:
 
 def extend_digest(digest: str, item: ImportItem | ImportFault) -> str:
     """The digest over the items so far and this one."""
-    part = (item.place, item.body if isinstance(item, ImportItem) else item.error)
+    if isinstance(item, ImportFault):
+        part: object = (item.place, item.error)
+    else:  # the date of a section is looked up only while the node lacks it
+        part = (item.place, {name: each for name, each in item.body.items() if name != "worded_at"})
     text = json.dumps([digest, part], sort_keys=True).encode("utf-8", "replace")
     return hashlib.sha256(text).hexdigest()

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from collections import Counter
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -18,8 +16,9 @@ from node.cli.command_help import Command
 from node.cli.importing.arguments import ImportArguments
 from node.cli.importing.check import check_import
 from node.cli.importing.checkpoints import ProgressFile
-from node.cli.importing.private_notes import hide_earlier_sections
+from node.cli.importing.http_destination import HttpDestination
 from node.cli.importing.report import (
+    history_line,
     imported_line,
     json_report,
     print_places,
@@ -27,10 +26,14 @@ from node.cli.importing.report import (
     warn_of_retention,
     would_import_line,
 )
-from node.cli.importing.run import SHOWN, Confirmed, ImportRun
+from node.cli.importing.run import ImportRun
 from node.cli.importing.source_paths import SourcePaths
-from node.cli.importing.sync import Sync, delete
-from node.cli.node_api import Api, Node, given_url, open_node, unless_refused
+from node.importing.destination import NotAllowed, StoredText
+from node.importing.git_log import GitError
+from node.importing.job import ImportJob, Mode
+from node.importing.summary import SHOWN, Confirmed, Summary
+from node.importing.sync import delete
+from node.cli.node_api import Api, Node, given_url, open_node
 from node.cli.terminal import print_json
 from node.cli.user_options import general_option, user_fields
 from node.importing.parsers.formats import FORMATS
@@ -51,7 +54,7 @@ def _checked_encoding(
 
 
 @click.command(
-    "import", cls=Command, common=("--user", "--agent", "--tag", "--dry-run", "--sync", "--json")
+    "import", cls=Command, common=("--user", "--agent", "--tag", "--dry-run", "--sync", "--history", "--json")
 )
 @click.argument(
     "sources",
@@ -114,6 +117,11 @@ def _checked_encoding(
     "--sync", is_flag=True, help="Also delete the memories of removed files and sections."
 )
 @click.option(
+    "--history",
+    is_flag=True,
+    help="Keep changed and removed sections as superseded; in a git repository, read its log too.",
+)
+@click.option(
     "--delete-missing",
     is_flag=True,
     help="With --sync, also delete the memories of missing sources and empty files or folders.",
@@ -122,7 +130,7 @@ def _checked_encoding(
 @click.option("--restore", is_flag=True, help="Also store texts that were forgotten or erased.")
 @click.option("--dry-run", is_flag=True, help="Show what would happen, but change nothing.")
 @click.option(
-    "--restart", is_flag=True, help="Start from the beginning after an interrupted import."
+    "--restart", is_flag=True, help="Start from the beginning of an interrupted import, or of the log."
 )
 @click.option("--json", "as_json", is_flag=True, help="Print the summary as JSON.")
 @node_options
@@ -144,7 +152,8 @@ def import_files(
 
     Exports of ChatGPT, Claude, Open WebUI, Slack, WhatsApp and other chat applications, of mem0 and
     of the MCP memory server, and transcripts of Claude Code and Codex are recognised by their
-    content. A daily note such as 2026-08-01.md gets the date in its name.
+    content. A daily note such as 2026-08-01.md gets the date in its name. Any other section gets
+    that of its heading, or else of the commit or file that gave it its wording.
 
     The report lists what was guessed or left out. An item with an error is listed with its file
     and line, and the others are stored.
@@ -157,6 +166,7 @@ def import_files(
     Examples:
       mnemesh import notes/ --tag notes
       mnemesh import notes/ --sync
+      mnemesh import docs/ --history
       mnemesh import conversations.json
       mnemesh import export.jsonl --as bob
       mnemesh import visits.csv --date-order dmy --dry-run
@@ -165,42 +175,82 @@ def import_files(
     """
     given = ImportArguments(**user_fields(), **options)
     given.check()
-    source_paths = SourcePaths(sources, sync=given.sync)
+    sync_option = "--history" if given.history else "--sync" if given.sync else None
+    source_paths = SourcePaths(sources, sync_option=sync_option)
 
     # A dry run can check the files alone, but a sync compares them with the node's memories.
-    needs_node = given.sync or not given.dry_run
+    needs_node = given.syncs or not given.dry_run
     node = open_node(path, url, token) if needs_node else _node_if_running(path, url, token)
-    if node is not None and given.receiving_agent:
-        # An unknown agent should fail the command once, instead of failing each line.
-        node.call(Api.get_agent, given.receiving_agent)
-
-    read_options = _read_options(node, given)
-    items = partial(source_paths.read, given.item_extras(), read_options)
-    confirmed = Confirmed() if given.sync else None
-    if given.dry_run or node is None:
-        summary = check_import(items, given.target_fields(), node, confirmed)
-        counts = would_import_line(summary, has_node=node is not None)
+    if node is None:
+        items = partial(source_paths.read, given.item_extras(), _read_options(given))
+        summary = check_import(items, given.target_fields(), None)
+        _print_summary(would_import_line(summary, has_node=False), summary, given, source_paths)
+        if given.as_json:
+            print_json(json_report(summary, source_paths.findings, dry_run=True, history=False))
     else:
-        destination = given_url(path, url) or str(find_workspace(path).root)
-        progress = _prepare_progress(destination, given, source_paths)
+        if given.receiving_agent:
+            # An unknown agent should fail the command once, instead of failing each line.
+            node.call(Api.get_agent, given.receiving_agent)
+        try:
+            summary = _import(node, partial(_name_of_node, path, url), given, source_paths)
+        except (GitError, NotAllowed) as error:
+            raise Failure(str(error)) from error
+    if summary.failed or summary.refused:
+        click.get_current_context().exit(ERROR)
+
+
+def _import(
+    node: Node, name_of_node: Callable[[], str], given: ImportArguments, sources: SourcePaths
+) -> Summary:
+    job = ImportJob(
+        HttpDestination(node, given.owner_fields(), given.target_fields()),
+        sources.on_disk,
+        given.item_extras(),
+        _read_options(given),
+        Mode(given.history, given.delete_missing, given.restart, given.dry_run),
+    )
+    job.prepare()
+    items = partial(sources.read, given.item_extras(), job.options)
+    confirmed = Confirmed() if given.syncs else None
+    if given.dry_run:
+        summary = check_import(items, given.target_fields(), node, confirmed)
+        counts = would_import_line(summary, has_node=True)
+    else:
+        progress = _prepare_progress(name_of_node(), given, sources)
         summary = ImportRun(node, given.target_fields(), items, progress, confirmed).run()
         counts = imported_line(summary)
 
-    report = json_report(summary, source_paths.findings, dry_run=given.dry_run)
-    if not given.as_json:
-        print_report(counts, summary, source_paths.findings, has_sources=source_paths.any_exists())
-    warn_of_retention(summary)
+    of_sync: dict[str, int] = {}
     try:
-        if node is not None and not given.dry_run:
-            _hide_earlier_sections(node, given, source_paths)
-        if node is not None and confirmed is not None:
-            _delete_stale(node, given, source_paths, confirmed, report)
+        try:
+            stale = job.finish(summary, sources.findings, confirmed)
+        finally:
+            _print_summary(counts, summary, given, sources)
+        if given.sync and not given.history:
+            _delete_stale(job, given, stale, of_sync)
+        _check_missing(job, sources, has_stale=bool(stale))
     finally:
         # The JSON waits for the counts of the sync, but must report the import even if that fails.
         if given.as_json:
-            print_json(report)
-    if summary.failed or summary.refused:
-        click.get_current_context().exit(ERROR)
+            report = json_report(
+                summary, sources.findings, dry_run=given.dry_run, history=given.history
+            )
+            print_json(report | of_sync)
+    return summary
+
+
+def _print_summary(
+    counts: str, summary: Summary, given: ImportArguments, sources: SourcePaths
+) -> None:
+    if given.history:
+        counts += f"\n{history_line(summary, dry_run=given.dry_run)}"
+    if not given.as_json:
+        print_report(counts, summary, sources.findings, has_sources=sources.any_exists())
+    warn_of_retention(summary)
+
+
+def _name_of_node(path: str | None, url: str | None) -> str:
+    return given_url(path, url) or str(find_workspace(path).root)
 
 
 def _node_if_running(path: str | None, url: str | None, token: str | None) -> Node | None:
@@ -213,34 +263,14 @@ def _node_if_running(path: str | None, url: str | None, token: str | None) -> No
     return node
 
 
-def _read_options(node: Node | None, given: ImportArguments) -> ReadOptions:
-    options = ReadOptions(
+def _read_options(given: ImportArguments) -> ReadOptions:
+    return ReadOptions(
         format=given.format,
         encoding=given.encoding,
         date_order=given.date_order,
         header_row=given.header_row,
         share=given.share,
     )
-    if node is None:
-        return options
-    return replace(options, projects=_projects(node), model_tokens=_model_tokens(node))
-
-
-def _projects(node: Node) -> frozenset[str]:
-    """The names and ids of the node's projects, as far as the credential may list them."""
-    answer = unless_refused(lambda: node.call(Api.list_projects))
-    projects = answer["projects"] if answer else []
-    names = [project["name"].casefold() for project in projects]
-    ids = [project["id"].casefold() for project in projects]
-    return frozenset(names + ids)
-
-
-def _model_tokens(node: Node) -> int | None:
-    """How much of a text the node's model reads; None if all of it, or if the check is refused."""
-    # The answer to any check has the limit, so this checks an import without lines.
-    body = json.dumps({"lines": [], "user_id": user_fields().get("user_id")})
-    answer = unless_refused(lambda: node.post_with_retry("/api/memory/import/check", body))
-    return answer.get("model_tokens") if answer else None
 
 
 def _prepare_progress(
@@ -250,65 +280,51 @@ def _prepare_progress(
     key = given.progress_key(destination, sources.stable_names())
     progress = ProgressFile(key)
     # A sync cannot resume, because it would take the memories of the skipped items for stale.
-    if given.restart or given.sync:
+    if given.restart or given.syncs:
         progress.delete()
     return progress
 
 
-def _hide_earlier_sections(node: Node, given: ImportArguments, sources: SourcePaths) -> None:
-    """Only warns if the credential may store memories, but not read or change them."""
-    owner = given.owner_fields()
-    hide = partial(hide_earlier_sections, node, owner, sources.findings.private)
-    if unless_refused(hide) is None:
-        click.echo("could not hide any sections that were removed from private notes", err=True)
-
-
 def _delete_stale(
-    node: Node,
-    given: ImportArguments,
-    sources: SourcePaths,
-    confirmed: Confirmed,
-    report: dict[str, Any],
+    job: ImportJob, given: ImportArguments, stale: Sequence[StoredText], counts: dict[str, int]
 ) -> None:
     """Delete the memories whose file or section is gone, for `--sync`.
 
-    It adds each count to `report` as soon as it is known, since a later step may raise an error.
+    It adds each count to `counts` as soon as it is known, since a later step may raise an error.
     """
-    owner = given.owner_fields()
-    fully_imported = sources.findings.complete - confirmed.failed
-    on_disk = Sync(
-        sources.paths, sources.missing, fully_imported, deletes_missing=given.delete_missing
-    )
-    stale = on_disk.stale(node, owner, confirmed.ids)
-    report["stale"] = len(stale)
-    report["deleted"] = 0
+    counts["stale"] = len(stale)
+    counts["deleted"] = 0
     if stale:
         _print_stale(stale)
     if stale and not given.dry_run:
         if not given.yes:
             _confirm_deletion()
-        delete(node, owner, [memory["id"] for memory in stale])
-        report["deleted"] = len(stale)
+        delete(job.destination, stale)
+        counts["deleted"] = len(stale)
     if not given.as_json:
         click.echo(f"would delete {len(stale)}" if given.dry_run else f"{len(stale)} deleted")
-    if on_disk.kept:
-        shown = on_disk.kept.most_common(SHOWN)
+
+
+def _check_missing(job: ImportJob, sources: SourcePaths, *, has_stale: bool) -> None:
+    """Raises Failure or BadParameter if a sync has met a missing or empty path."""
+    if job.kept:
+        shown = job.kept.most_common(SHOWN)
         places = [(click.format_filename(path), str(count)) for path, count in shown]
         click.echo("missing or empty, as if a disk were not mounted:", err=True)
-        print_places(places, total=len(on_disk.kept))
+        print_places(places, total=len(job.kept))
         raise Failure(
-            f"their memories without another copy are kept: {on_disk.kept.total()}. "
+            f"their memories without another copy are kept: {job.kept.total()}. "
             "To delete them, add --delete-missing."
         )
-    if sources.missing and not stale:
+    if sources.missing and not (has_stale or job.has_moved):
         # No memory came from the missing path, so it is probably misspelt.
         raise sources.missing_path_error()
 
 
-def _print_stale(stale: Sequence[dict[str, Any]]) -> None:
+def _print_stale(stale: Sequence[StoredText]) -> None:
     click.echo(f"memories whose file or section is gone: {len(stale)}", err=True)
     # A source id has the name of the file before its `#`.
-    per_file = Counter(memory["source_id"].partition("#")[0] for memory in stale)
+    per_file = Counter(memory.source_id.partition("#")[0] for memory in stale)
     shown = [(file, str(count)) for file, count in per_file.most_common(SHOWN)]
     print_places(shown, total=len(per_file))
 

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 import click
 
-from node.cli.importing.run import SHOWN, Summary
+from node.importing.summary import SHOWN, Summary
 from node.cli.terminal import safe
 from node.importing.parsers.formats import BY_SUFFIX
 from node.importing.parsers.piece import is_routine
@@ -30,12 +30,14 @@ class _Note(NamedTuple):
     times: int
 
 
-def json_report(summary: Summary, findings: Findings, *, dry_run: bool) -> dict[str, Any]:
+def json_report(summary: Summary, findings: Findings, *, dry_run: bool, history: bool) -> dict[str, Any]:
     """What `--json` prints, apart from the counts of a sync."""
     report = asdict(summary)
     del report["hidden"], report["withheld"], report["scrubbed"]  # They are among the notes.
     if not summary.past_ttl:
         del report["past_ttl"]
+    if not history:
+        del report["earlier"], report["commits"]
     report["notes"] = [
         {"place": note.place, "note": note.text, "count": note.times}
         for note in _notes(summary, findings)
@@ -52,6 +54,12 @@ def imported_line(summary: Summary) -> str:
         f"{summary.stored} stored, {updated}{summary.deduped} known already, "
         f"{summary.refused} refused, {summary.failed} failed"
     )
+
+
+def history_line(summary: Summary, *, dry_run: bool) -> str:
+    """The counts of `--history`."""
+    counts = f"{summary.earlier} earlier wordings and {summary.commits} commit messages"
+    return f"would keep up to {counts}" if dry_run else f"{counts} kept"
 
 
 def would_import_line(summary: Summary, *, has_node: bool) -> str:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict
 from threading import Thread
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import click
 
@@ -18,118 +17,17 @@ from node.cli.importing.read_ahead import ReadAhead
 from node.cli.node_api import Api, Node, unless_refused
 from node.cli.progress import shown_progress
 from node.importing.sources import Entry, ImportFault, ImportItem, SkippedFile
-from storage.model import RELATED_FORMAT
+from node.importing.summary import Batch, Confirmed, Summary, batches, is_related
 
-BATCH_ITEMS: Final = 200
-"""Items per request: the number that the node stores in one commit."""
-BATCH_BYTES: Final = 1 << 20
-CONVERSATION_ITEMS: Final = 10_000
-CONVERSATION_BYTES: Final = 14 << 20  # a request may have 16 MiB
 IN_FLIGHT: Final = 2
 """Concurrent requests: the node stores one while the next is in transit."""
-SHOWN: Final = 20
-"""Maximum number of failures, and of skipped files, that are listed."""
-GONE: Final = 410
-"""HTTP status of an item that was erased or forgotten on the node."""
-WITHHELD: Final = "withheld"
-"""The error code of a text that was forgotten or restricted, which is no fault of its file."""
-
 Items = Callable[[], Iterator[Entry]]
 """Reads the sources from the start."""
-Batch: TypeAlias = list[ImportItem | ImportFault]
-
-
-@dataclass(slots=True)
-class Confirmed:
-    """What `--sync` needs of the node's results."""
-
-    ids: set[str] = field(default_factory=set)  # of the memories that the sources still have
-    failed: set[str] = field(default_factory=set)  # trails of files with a rejected item
-
-    def add(self, item: ImportItem, result: Mapping[str, Any]) -> None:
-        if "error" in result:
-            if result.get("code") != WITHHELD:
-                self.failed.add(item.trail)
-        elif "id" in result:
-            self.ids.add(result["id"])
-
-
-@dataclass(slots=True)
-class Summary:
-    """Counts of an import, as `--json` prints them."""
-
-    read: int = 0  # items found in the files
-    stored: int = 0  # new memories
-    updated: int = 0  # memories whose text changed in the source, or that are current again
-    deduped: int = 0  # items that were already stored
-    related: int = 0  # lines of an export that have parts of a graph or a history, and no memory
-    refused: int = 0  # items that were erased or forgotten on the node
-    failed: int = 0  # items that cannot be stored
-    hidden: dict[str, int] = field(default_factory=dict)  # by place: stored as private or archived
-    withheld: dict[str, int] = field(default_factory=dict)  # by place: forgotten or restricted
-    scrubbed: dict[str, int] = field(default_factory=dict)  # by place: with secrets removed
-    past_ttl: dict[str, int] = field(default_factory=dict)  # by the rule that will delete them
-    resumed: int = 0  # items that an interrupted run had sent before
-    skipped: int = 0  # files without memories
-    failures: list[dict[str, Any]] = field(default_factory=list)  # `place` and `error`, up to 20
-    skipped_files: list[dict[str, Any]] = field(default_factory=list)  # `place` and `reason`
-
-    def fail(self, place: str, error: str, *, refused: bool = False) -> None:
-        """Count an item that is not stored; the first 20 are kept with their error."""
-        if refused:
-            self.refused += 1
-        else:
-            self.failed += 1
-        if len(self.failures) < SHOWN:
-            self.failures.append({"place": place, "error": error})
-
-    def count(self, entry: Entry) -> None:
-        """Count an entry that was read; records the reason for a fault or a skipped file."""
-        if isinstance(entry, SkippedFile):
-            self.skipped += 1
-            if len(self.skipped_files) < SHOWN:
-                self.skipped_files.append({"place": entry.place, "reason": entry.reason})
-            return
-        self.read += 1
-        if isinstance(entry, ImportFault):
-            self.fail(entry.place, entry.error)
-
-    def add(self, item: ImportItem, result: Mapping[str, Any]) -> None:
-        """Count the node's result for an item."""
-        if rule := result.get("past_ttl"):
-            self.past_ttl[rule] = self.past_ttl.get(rule, 0) + 1
-        if "visibility" in result.get("merged", ()):
-            _count_place(self.hidden, item.place)
-        if result.get("scrubbed"):
-            _count_place(self.scrubbed, item.place)
-        if result.get("code") == WITHHELD:
-            _count_place(self.withheld, item.place)
-        elif "error" in result:
-            self.fail(item.place, result["error"], refused=result["status"] == GONE)
-        elif _is_related(item.body):
-            self.related += 1
-        elif not result["deduped"]:
-            self.stored += 1
-        elif {"content", "superseded_by"} & {*result.get("merged", ())}:
-            self.updated += 1
-        else:
-            self.deduped += 1
-
-
-def _is_related(line: Mapping[str, Any]) -> bool:
-    """Whether a line of an export has rows of the graph or of a history, and no memory."""
-    return line.get("format") == RELATED_FORMAT
 
 
 def _needs_earlier_lines(line: Mapping[str, Any]) -> bool:
     related = line.get("related")
     return "related_parts" in line or (isinstance(related, dict) and "sources" in related)
-
-
-def _count_place(counts: dict[str, int], place: str) -> None:
-    """Count an item for its place; once 20 places are named, further ones count for the last."""
-    named = place if len(counts) < SHOWN else next(reversed(counts))
-    counts[named] = counts.get(named, 0) + 1
 
 
 class _Request(Thread):
@@ -278,7 +176,7 @@ class ImportRun:
             self._summary.add(item, result)
             if self._confirmed is not None:
                 self._confirmed.add(item, result)
-            if "error" not in result and not _is_related(item.body):
+            if "error" not in result and not is_related(item.body):
                 last_id = result.get("id", last_id)
         return last_id
 
@@ -292,27 +190,3 @@ class ImportRun:
             raise
 
 
-def batches(items: Iterable[ImportItem | ImportFault]) -> Iterator[Batch]:
-    """Batches of up to 200 items and 1 MiB of JSON, in order.
-
-    The node compares a coding assistant's conversation as a whole, so a batch grows to hold one.
-    """
-    batch: Batch = []
-    size = 0
-    previous = None
-    for item in items:
-        body = item.body if isinstance(item, ImportItem) else {}
-        length = len(json.dumps(body))
-        session = body.get("transcript", {}).get("session")
-        continues = session is not None and session == previous
-        max_items = CONVERSATION_ITEMS if continues else BATCH_ITEMS
-        max_bytes = CONVERSATION_BYTES if continues else BATCH_BYTES
-        if batch and (len(batch) >= max_items or size + length > max_bytes):
-            yield batch
-            batch = []
-            size = 0
-        batch.append(item)
-        size += length
-        previous = session
-    if batch:
-        yield batch

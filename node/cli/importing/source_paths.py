@@ -36,20 +36,25 @@ _FORMAT_BY_START: Final = {
 class SourcePaths:
     """The sources of one import, which can be read any number of times."""
 
-    def __init__(self, paths: Sequence[Path], *, sync: bool) -> None:
-        """Check the paths and copy the pipes. Raises UsageError."""
+    def __init__(self, paths: Sequence[Path], *, sync_option: str | None) -> None:
+        """Check the paths and copy the pipes; `sync_option` makes it a sync. Raises UsageError."""
         self.paths = paths
         self.missing = [path for path in paths if _is_missing(path)]
         # A sync may name a path that has been moved, to delete the memories of its old place.
-        if self.missing and not sync:
+        if self.missing and not sync_option:
             raise self.missing_path_error()
         distinct_paths = dict.fromkeys(paths)
         pipes = [path for path in distinct_paths if _is_pipe(path)]
-        if sync and pipes:
-            raise click.UsageError("--sync requires files or folders, not a pipe")
+        if sync_option and pipes:
+            raise click.UsageError(f"{sync_option} requires files or folders, not a pipe")
         self._pipe_copies = {pipe: _temporary_copy(pipe) for pipe in pipes}
         self.findings = Findings()
         """What the latest reading has shown apart from the items."""
+
+    @property
+    def on_disk(self) -> list[Path]:
+        """The files and folders, also the missing ones."""
+        return [path for path in self.paths if path not in self._pipe_copies]
 
     def read(self, extras: Mapping[str, Any], options: ReadOptions) -> Iterator[Entry]:
         """The entries of all sources that exist, from the start."""

@@ -44,6 +44,7 @@ class FileFormat:
     module: str  # in this package
     suffixes: tuple[str, ...]
     is_for_notes: bool = False  # see `node/importing/notes.py`
+    is_document: bool = False  # it has sections, as opposed to records or messages
 
     @property
     def is_text(self) -> bool:
@@ -110,21 +111,21 @@ def _not_text(path: Path) -> str | None:
 
 
 FORMATS: Final = {
-    "markdown": FileFormat("markdown", (".md", ".markdown"), is_for_notes=True),
-    "text": FileFormat("plain_text", (".txt",), is_for_notes=True),
-    "rst": FileFormat("restructured_text", (".rst",), is_for_notes=True),
-    "html": FileFormat("web_page", (".html", ".htm", ".xhtml")),
-    "notebook": FileFormat("notebook", (".ipynb",)),
+    "markdown": FileFormat("markdown", (".md", ".markdown"), is_for_notes=True, is_document=True),
+    "text": FileFormat("plain_text", (".txt",), is_for_notes=True, is_document=True),
+    "rst": FileFormat("restructured_text", (".rst",), is_for_notes=True, is_document=True),
+    "html": FileFormat("web_page", (".html", ".htm", ".xhtml"), is_document=True),
+    "notebook": FileFormat("notebook", (".ipynb",), is_document=True),
     "jsonl": FileFormat("json_lines", (".jsonl", ".ndjson")),
     "json": FileFormat("json_file", (".json",)),
     "csv": FileFormat("csv_file", (".csv", ".tsv")),
     "chat": FileFormat("chat_lines", (".chat",)),
     "whatsapp": FileFormat("whatsapp", ()),
-    "pdf": FileFormat("documents.pdf", (".pdf",)),
-    "docx": FileFormat("documents.word", (".docx",)),
+    "pdf": FileFormat("documents.pdf", (".pdf",), is_document=True),
+    "docx": FileFormat("documents.word", (".docx",), is_document=True),
     "xlsx": FileFormat("documents.workbook", (".xlsx",)),
-    "pptx": FileFormat("documents.slides", (".pptx",)),
-    "epub": FileFormat("documents.ebook", (".epub",)),
+    "pptx": FileFormat("documents.slides", (".pptx",), is_document=True),
+    "epub": FileFormat("documents.ebook", (".epub",), is_document=True),
 }
 """By the names that `--format` accepts."""
 BY_SUFFIX: Final = {suffix: each for each in FORMATS.values() for suffix in each.suffixes}

@@ -15,7 +15,8 @@ import msgspec
 
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
-from node.memory.writing.drafts import Draft, check_all, digest_parts, field_digest
+from node.memory.writing.drafts import Draft, check_all, digest_parts
+from storage.content import field_digest
 from storage.model import AgentId, Visibility, compose
 from storage.rows.memory import imported
 from storage.rows.memory.imported import Imported, SourceKey

@@ -22,7 +22,7 @@ from node.memory.context import WriteContext
 from node.memory.imports.exported_memory import ExportedMemory
 from node.memory.imports.local_times import LocalTime
 from node.validation import not_allowed
-from storage.content import NormalContent, check_name, check_text, normal_label, normalize
+from storage.content import FIELD_DIGEST, field_digest, NormalContent, check_name, check_text, normal_label, normalize
 from storage.errors import ContentSuppressed, InvalidInput
 from storage.identity.records import MAX_LABEL_BYTES, MAX_TAGS
 from storage.items.values import ITEM, item_content
@@ -73,8 +73,6 @@ SOURCE_FIELDS: Final = ("content", *_DRAFT_FIELDS)
 """Fields that a draft with a stored `source_id` updates only if they changed in that source."""
 FILE_FIELDS: Final = ("file_tags", "expires_at")
 """Further fields of a draft from a file, which can also take back what it gave."""
-FIELD_DIGEST: Final = 8
-"""Bytes of each field in `source_digest`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,11 +219,6 @@ class PreparedDraft:
         if exported is not None and exported.source is not None:
             return exported.source.digest
         return self.source_digest
-
-
-def field_digest(text: str) -> bytes:
-    """The part of a source digest for one field."""
-    return sha256(text.encode()).digest()[:FIELD_DIGEST]
 
 
 def digest_parts(digest: bytes | None) -> dict[str, bytes]:

@@ -12,7 +12,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from node.memory.context import WriteContext
-from node.memory.writing.drafts import Draft, PreparedDraft, field_digest
+from node.memory.writing.drafts import Draft, PreparedDraft
+from storage.content import field_digest
 from storage.errors import LateWrite, Tombstoned
 from storage.model import AgentId, Hlc, id_text
 from storage.postgres.database_errors import TransactionConflict

@@ -12,7 +12,8 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from node.memory.context import WriteContext
-from node.memory.writing.drafts import Draft, checked_draft, field_digest
+from node.memory.writing.drafts import Draft, checked_draft
+from storage.content import field_digest
 from node.memory.writing.late_writes import marks_of
 from storage.conversations import TURN
 from storage.errors import Tombstoned

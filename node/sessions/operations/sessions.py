@@ -39,7 +39,7 @@ from node.api.results import Count, Omittable, Result, Time, UsedLimit
 from node.api.route import MAX_IMPORT, Route
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.memory.operations.writes import MemoryInput, Message, make_draft, turns_of
-from node.memory.writing.drafts import FIELD_DIGEST
+from storage.content import FIELD_DIGEST
 from node.memory.writing.late_writes import marks_of
 from node.memory.writing.scrubbing import Said, Scrubbed, place_of
 from node.sessions import new_turns

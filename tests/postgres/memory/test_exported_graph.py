@@ -14,7 +14,6 @@ from click.testing import CliRunner
 from erasure import legal_holds
 from node.access.authority import Credential
 from node.access.tokens import Permission
-from node.cli.importing import run
 from node.cli.main import cli
 from node.knowledge import exporting
 from node.memory import reads
@@ -533,7 +532,7 @@ async def test_a_damaged_row_is_named(edge: Edge, kind: str, change: Json, cause
 async def test_the_commands_carry_a_graph_in_many_requests(
     served: Edge, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(run, "BATCH_ITEMS", 1)
+    monkeypatch.setattr("node.importing.summary.BATCH_ITEMS", 1)
     monkeypatch.setattr(exporting, "PART_KEYS", 1)
     giver, taker = await agents(served)
     await giver("modify", id=await tell(giver), content=f"{NOTE} daily")

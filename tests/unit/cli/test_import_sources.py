@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from node.cli.importing.check import check_import
 from node.cli.importing.checkpoints import START, ImportProgress, ProgressFile, extend_digest
-from node.cli.importing.run import batches
+from node.importing.summary import batches
 from node.cli.main import cli
 from node.cli.node_api import Node
 from node.importing.origins import MAX_LABEL, Origin

@@ -9,17 +9,18 @@ empty, only those memories are stale whose text was imported from elsewhere too.
 
 from __future__ import annotations
 
-import json
 import os
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cached_property
 from pathlib import Path, PurePosixPath
-from typing import Any, Final
+from typing import Final
 from unicodedata import normalize
 
-from node.cli.node_api import Api, Node
-from node.importing.origins import LEVEL, Origin, trail_of
+from node.importing.destination import Destination, StoredText
+from node.importing.origins import KEPT_CHARS, LEVEL, Origin, names_in_source_ids, trail_of
 from node.importing.parsers.formats import is_blank
+from storage.sections import COMMIT, without_headings
 
 BATCH: Final = 500
 """The most ids that the node deletes in one request."""
@@ -36,57 +37,70 @@ class Sync:
         sources: Sequence[Path],
         missing: Collection[Path],
         complete: Collection[str],
+        ignored: Collection[Path],
         *,
         deletes_missing: bool,
     ) -> None:
         """`complete` has the `Origin.trail` of each file whose items all reached the node."""
+        self._sources = sources
         self._roots = _Places(sources)
-        disk = _Disk()
-        for source in sources:
-            if source not in missing:
-                disk.survey(source)
-        self._missing = _Places([] if deletes_missing else [*missing, *disk.empty])
+        self._absent = missing
+        self._complete = complete
+        self._ignored = ignored
+        self._deletes_missing = deletes_missing
         self.kept = Counter[Path]()
         """The memories of each missing or empty path that have no other copy; set by `stale`."""
-        self._closed = _Places(disk.closed)
-        unread = [each for each in map(Origin.of, disk.files) if each.trail not in complete]
-        self._unread_trails = {
-            trail for each in unread for trail in (each.trail, each.earlier_trail)
-        }
-        self._unread_paths = {normalize("NFC", each.path) for each in unread}
 
-    def stale(
-        self, node: Node, owner: Mapping[str, Any], found: Collection[str]
-    ) -> list[dict[str, Any]]:
-        """Ids and sources of the stale memories; `found` has the ids that the import returned.
-
-        `owner` names the agent and user. The export has no memories of any other user.
-        """
+    def stale(self, destination: Destination, found: Collection[str]) -> list[StoredText]:
+        """The stale memories; `found` has the ids that the import returned."""
         stale = []
         missing = []
-        elsewhere = set()
-        with node.stream(Api.export_memories, **owner, all_users=False) as lines:
-            for memory in map(json.loads, filter(None, lines)):
-                source_id = memory.get("source_id")
-                if not source_id or memory.get("user_id") != owner.get("user_id"):
-                    continue
-                named = {"id": memory["id"], "source_id": source_id}
-                is_gone = memory["id"] not in found
-                if is_gone and (place := self._missing.of(memory)):
-                    missing.append((named, _text_hash(memory), place))
-                elif is_gone and self._is_removable(memory):
-                    stale.append(named)
-                elif self._missing.by_trail:
-                    elsewhere.add(_text_hash(memory))
-        self.kept = Counter(place for _, text, place in missing if text not in elsewhere)
-        return stale + [named for named, text, _ in missing if text in elsewhere]
+        for memory in destination.stored(names_in_source_ids(self._sources)):
+            if memory.id in found or memory.source_type == COMMIT or not self.has(memory):
+                continue
+            if place := self._missing.of(memory):
+                missing.append((memory, place))
+            elif self.is_removable(memory):
+                stale.append(memory)
+        if not missing:
+            return stale
+        gone = {each.id for each in stale} | {each.id for each, _ in missing}
+        elsewhere = {_text_hash(each) for each in destination.stored() if each.id not in gone}
+        self.kept = Counter(place for each, place in missing if _text_hash(each) not in elsewhere)
+        return stale + [each for each, _ in missing if _text_hash(each) in elsewhere]
 
-    def _is_removable(self, memory: Mapping[str, Any]) -> bool:
-        if not self._roots.of(memory) or self._closed.of(memory):
+    def has(self, memory: StoredText) -> bool:
+        """Whether it came from one of the sources."""
+        return self._roots.of(memory) is not None
+
+    def is_removable(self, memory: StoredText) -> bool:
+        """Whether it came from a source, and its file is gone or was read without an error."""
+        if not self.has(memory) or self._closed.of(memory):
             return False
-        if trail := trail_of(memory["source_id"]):
-            return trail not in self._unread_trails
-        return _earlier_path(memory) not in self._unread_paths
+        return (trail_of(memory.source_id) or _earlier_path(memory)) not in self._unread
+
+    @cached_property
+    def _disk(self) -> _Disk:
+        """Surveyed only once a memory may be stale, since a repository can have many files."""
+        disk = _Disk(self._ignored)
+        for source in self._sources:
+            if source not in self._absent:
+                disk.survey(source)
+        return disk
+
+    @cached_property
+    def _missing(self) -> _Places:
+        return _Places([] if self._deletes_missing else [*self._absent, *self._disk.empty])
+
+    @cached_property
+    def _closed(self) -> _Places:
+        return _Places(self._disk.closed)
+
+    @cached_property
+    def _unread(self) -> set[str]:
+        """The trails and earlier paths of the files that were not read completely."""
+        origins = (each for each in map(Origin.of, self._disk.files) if each.trail not in self._complete)
+        return {name for x in origins for name in (x.trail, x.earlier_trail, normalize("NFC", x.path))}
 
 
 class _Places:
@@ -100,9 +114,9 @@ class _Places:
             self.by_trail |= {origin.trail: path, origin.earlier_trail: path}
             self._by_name[PurePosixPath(normalize("NFC", origin.path))] = path
 
-    def of(self, memory: Mapping[str, Any]) -> Path | None:
+    def of(self, memory: StoredText) -> Path | None:
         """The outermost one that had the memory's file."""
-        if trail := trail_of(memory["source_id"]):
+        if trail := trail_of(memory.source_id):
             found = [self.by_trail.get(trail[:end]) for end in range(LEVEL, len(trail) + 1, LEVEL)]
         elif name := _earlier_path(memory):
             file = PurePosixPath(name)
@@ -112,32 +126,32 @@ class _Places:
         return next(filter(None, found), None)
 
 
-def _earlier_path(memory: Mapping[str, Any]) -> str | None:
+def _earlier_path(memory: StoredText) -> str | None:
     """The file of a memory that release 0.2 imported; None for other memories.
 
     That release used the path as the sequence, followed by `#:LINE` for JSON Lines.
     """
-    sequence = memory.get("sequence") or ""
+    sequence = memory.sequence or ""
     path = sequence.partition("#:")[0]
     is_shortened = "…" in path  # so it cannot be compared with the files
-    is_path = memory["source_id"].startswith(f"{sequence}#"[:60]) and not is_shortened
+    is_path = memory.source_id.startswith(f"{sequence}#"[:KEPT_CHARS]) and not is_shortened
     return path if is_path else None
 
 
-def _text_hash(memory: Mapping[str, Any]) -> int:
+def _text_hash(memory: StoredText) -> int:
     """Hashes the text without its headings, which may begin with the name of the file."""
-    section = (memory.get("metadata") or {}).get("section")
-    return hash(memory["content"].removeprefix(f"{section}\n\n"))
+    return hash(without_headings(memory.content, memory.section))
 
 
 class _Disk:
     """What the sources contain."""
 
-    def __init__(self) -> None:
+    def __init__(self, ignored: Collection[Path]) -> None:
+        self._ignored = ignored
         self.files: list[Path] = []
         """Hidden ones too."""
         self.closed: list[Path] = []
-        """The folders that cannot be read."""
+        """The folders that cannot be read, or that git ignores."""
         self.empty: list[Path] = []
         """The blank files, and the folders that have only such files, or hidden or system ones."""
         self._filled: set[Path] = set()
@@ -146,7 +160,7 @@ class _Disk:
         if not source.is_dir():
             self._add_file(source)
             return
-        for folder, _, names in source.walk(top_down=False, on_error=self._add_unlisted):
+        for folder, names in reversed([*self._walk(source)]):
             if not os.access(folder, os.X_OK):  # its files can be listed, but not opened
                 self._add_closed(folder)
                 continue
@@ -157,6 +171,17 @@ class _Disk:
                 self._fill_parent(folder)
             else:
                 self.empty.append(folder)
+
+    def _walk(self, source: Path) -> Iterator[tuple[Path, list[str]]]:
+        """Each folder with its files, before those below it; it skips git's many files."""
+        root = source.resolve()
+        for folder, below, names in source.walk(on_error=self._add_unlisted):
+            resolved = root / folder.relative_to(source)
+            skipped = {name for name in below if name == ".git" or resolved / name in self._ignored}
+            below[:] = [name for name in below if name not in skipped]
+            for name in skipped:
+                self._add_closed(folder / name)
+            yield folder, names
 
     def _add_file(self, file: Path) -> bool:
         """Returns whether it may have content."""
@@ -179,8 +204,9 @@ class _Disk:
             self._filled.add(path.parent)
 
 
-def delete(node: Node, owner: Mapping[str, Any], ids: Sequence[str]) -> None:
-    """Delete memories recoverably, waiting whenever the node's rate limit requires it."""
-    for start in range(0, len(ids), BATCH):
-        body = {**owner, "ids": ids[start : start + BATCH], "reason": "removed by import --sync"}
-        node.post_with_retry("/api/memory/delete", json.dumps(body))
+def delete(destination: Destination, memories: Sequence[StoredText]) -> None:
+    """Delete memories recoverably."""
+    for start in range(0, len(memories), BATCH):
+        ids = [each.id for each in memories[start : start + BATCH]]
+        fields = {**destination.owner, "ids": ids, "reason": "removed by import --sync"}
+        destination.call("delete", fields)

@@ -1,0 +1,302 @@
+"""`import --history`: keeps the earlier wordings of documents, and the messages of their commits.
+
+The present is imported first. Each earlier wording then names its successor, so that it is never
+shown as current, and stays out or hidden if that one is. The commit messages come last: the latest
+one on the node shows how far the log has been read. Each step can be repeated, since the source id
+of an earlier wording depends only on its text and on when it ended.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Final
+
+from node.importing.commit_messages import commit_item, stored_commits
+from node.importing.destination import StoredText
+from node.importing.documents import Documents, imported_digest
+from node.importing.git_log import Repository
+from node.importing.origins import Origin
+from node.importing.parsers.times import iso
+from node.importing.sources import ImportItem
+from node.importing.summary import Confirmed, Summary, batches
+from node.importing.timeline import changed_at
+from node.importing.wordings import Pairing, Wording
+from storage.sections import past_source_id
+
+SHALLOW: Final = "left out: the commits that this shallow clone lacks; see `git fetch --unshallow`"
+_OF_PRESENT_ONLY: Final = ("worded_at", "keeps_past", "held_from")
+
+
+class History:
+    """What an import adds to the past."""
+
+    def __init__(
+        self, documents: Documents, repositories: Mapping[Path, Repository], *, restart: bool
+    ) -> None:
+        """Read the logs of the sources that are in `repositories`. Raises GitError.
+
+        With `restart`, it also reads the commits that the node knows.
+        """
+        self.commits: list[ImportItem] = []
+        self.private_trails: set[str] = set()
+        """Of the files that were private, and are not shared files now."""
+        self._documents = documents
+        self._destination = documents.destination
+        self._past: list[Wording] = []
+        self._dropped_commits: list[StoredText] = []
+        self._left_places: list[Wording] = []  # of sections whose memory stays current
+        self._dated_by_log: set[Wording] = set()  # known sections that get the dates of the log
+        self._recorded_until: dict[Wording, datetime] = {}
+        documents.compare()
+        for source, repository in repositories.items():
+            self._read_log(source, repository, restart=restart)
+        self._add_stored_wordings()
+        self._settle_times()
+        self._date_lines()
+
+    @property
+    def earlier_count(self) -> int:
+        """How many wordings end, at most."""
+        return sum(each.memory is not None or _is_new(each) for each in self._past)
+
+    def _read_log(self, source: Path, repository: Repository, *, restart: bool) -> None:
+        documents = self._documents
+        origin = Origin.of(source)
+        commits = repository.commits()
+        stored = stored_commits(documents.commit_memories, origin)
+        numbers = (number for number, each in enumerate(commits, 1) if each.hash in stored)
+        known = 0 if restart else max(numbers, default=0)
+        with documents.timeline(repository, commits, source) as timeline:
+            timeline.read_after(known)
+        self._past += timeline.past
+        root = source.resolve()
+        present = [x for x in documents.present if x.item.file and x.item.file.is_relative_to(root)]
+        if not stored:
+            self._dated_by_log.update(each for each in present if each.is_committed)
+        if not known and repository.is_shallow():
+            documents.notes.append((SHALLOW, source.name))
+
+        # What the node has recorded of commits that a rebase has replaced stays as it is.
+        hashes = {each.hash for each in commits}
+        if dropped := [memory for name, memory in stored.items() if name not in hashes]:
+            self._dropped_commits += dropped
+            until = max(each.created_at for each in dropped)
+            self._recorded_until |= dict.fromkeys((*present, *timeline.past), until)
+
+        no_longer_shared = timeline.private - documents.by_file.keys()
+        self.private_trails.update(Origin.of(path).trail for path in no_longer_shared)
+        for commit in commits[known:]:
+            item = commit_item(commit, origin, repository.folder, timeline.private, documents.extras)
+            if item is not None and commit.hash not in stored:
+                self.commits.append(item)
+
+    def _add_stored_wordings(self) -> None:
+        """Find the node's wordings in the log, and add those that no commit has."""
+        documents = self._documents
+        moved = {old: new for old, new in documents.moved}
+        pairing = Pairing([*documents.gone, *moved], reversed(self._past))
+        for stored, logged in pairing.by(lambda each: (each.item.trail, imported_digest(each))):
+            if stored not in moved:
+                logged.memory = stored.memory
+            elif logged.since is None:
+                self._leave_place(logged, moved[stored])
+        older_than_log = [each for each in pairing.new if each.since is None]
+        self._add_returned(older_than_log)
+
+        for stored in (each for each in pairing.old if each in moved):
+            arrived = moved[stored]
+            arrived.since = arrived.since if arrived.is_committed else documents.now
+            self._leave_place(stored, arrived)
+        unlogged = [each for each in pairing.old if each not in moved]
+        self._link_unlogged(unlogged)
+        self._past += unlogged
+
+    def _add_returned(self, older_than_log: Iterable[Wording]) -> None:
+        """A text that was changed and changed back keeps its memory, but not its time."""
+        known = (x for x in self._documents.present if x.memory is not None and x.is_committed)
+        pairing = Pairing(older_than_log, known)
+        for left, returned in pairing.by(lambda each: (each.item.trail, each.content)):
+            self._leave_place(left, returned)
+
+    def _leave_place(self, left: Wording, present: Wording) -> None:
+        """Record the time that a memory has spent in a place, before it gets a new one."""
+        assert present.memory is not None
+        body = {**present.item.body, **left.item.body}
+        body["created_at"] = iso(present.memory.created_at)
+        copy = Wording(replace(left.item, body=body), since=present.memory.since, successor=present)
+        copy.until = left.until
+        present.id = present.memory.id
+        self._left_places.append(copy)
+
+    def _link_unlogged(self, unlogged: Sequence[Wording]) -> None:
+        """Give each the oldest new wording of its section as its successor."""
+        documents = self._documents
+        followed = {each.successor for each in self._past if each.memory or _is_new(each)}
+        logged = [each for each in reversed(self._past) if _is_new(each)]
+        new = [each for each in documents.present if each.memory is None]
+        pairing = Pairing(unlogged, (each for each in logged + new if each not in followed))
+        for old, successor in pairing.edits({}):
+            old.successor = successor
+        files = {each[0].item.trail: file for file, each in documents.by_file.items()}
+        for old in pairing.old:
+            file = files.get(old.item.trail)
+            assert old.since is not None
+            old.until = changed_at(file, documents.now, old.since) if file else documents.now
+
+    def _settle_times(self) -> None:
+        """Let each wording end when its successor begins, and not before it began itself."""
+        documents = self._documents
+        left = {each.successor for each in self._left_places}
+        for each in documents.present:
+            assert each.item.file is not None
+            if each.memory and each not in left and each not in self._dated_by_log:
+                each.since = each.memory.since
+            each.since = each.since or changed_at(each.item.file, documents.now)
+        for each, until in self._recorded_until.items():
+            if each.since is not None and each.memory is None:
+                each.since = max(each.since, until)
+        for each in reversed(self._past + self._left_places):  # the oldest first
+            if each.memory is not None and not each.is_committed:
+                each.since = each.memory.since
+            if each.since is not None:
+                self._settle_end(each, each.since)
+
+    def _settle_end(self, wording: Wording, since: datetime) -> None:
+        successor = wording.successor
+        is_copy = wording in self._left_places
+        if successor is not None and successor.since is not None:
+            is_fixed = successor.memory is not None and not is_copy
+            if successor.since <= since and not is_fixed:  # as for a file that `cp -p` has copied
+                successor.since = since if successor.is_committed else self._documents.now
+            if not (is_copy and wording.until):
+                wording.until = successor.since
+        wording.until = max(wording.until or self._documents.now, since)
+
+    def _date_lines(self) -> None:
+        self._documents.date_lines()
+        followers = {each.successor for each in self._past}
+        for each in self._documents.present:
+            assert each.since is not None
+            body = each.item.body
+            body["keeps_past"] = True
+            if each in self._dated_by_log and "worded_at" in body:
+                body.setdefault("created_at", body["worded_at"])
+            is_new = each.memory is None and (each.is_committed or each in followers)
+            if is_new or each in self._dated_by_log:
+                body["held_from"] = iso(each.since)
+
+    def move(self, summary: Summary) -> None:
+        """Move the memories of moved sections; call it before the present is imported."""
+        self._store(self._left_places, summary)
+        arrived = {each.successor for each in self._left_places}
+
+        def held_from(each: Wording) -> dict[str, str]:
+            return {"held_from": iso(each.since)} if each in arrived and each.since else {}
+
+        self._documents.move(held_from)
+
+    def finish(self, confirmed: Confirmed, stale: Sequence[StoredText], summary: Summary) -> None:
+        """Store the past, after the present. `stale` are the memories that the sources lack."""
+        for each in self._documents.present:
+            each.id = confirmed.by_source_id.get(each.source_id)
+        stale_ids = {each.id for each in stale}
+        earlier: dict[Wording | None, list[Wording]] = defaultdict(list)
+        for each in self._past:
+            earlier[each.successor].append(each)
+        later: Sequence[Wording | None] = [None, *self._documents.present]
+        while wave := [each for successor in later for each in earlier.get(successor, ())]:
+            self._end([x for x in wave if _has_ended(x, confirmed.ids, stale_ids)], summary)
+            self._store([each for each in wave if self._is_to_store(each)], summary)
+            for each in wave:
+                if each.memory is not None:
+                    each.id = each.memory.id
+                elif each.successor is not None and self._is_recorded(each):
+                    each.id = each.successor.id
+            later = wave
+
+        seen = {each.memory.id for each in self._past if each.memory}
+        others = [each for each in stale if each.id not in seen]
+        now = iso(self._documents.now)
+        ended = (*others, *self._dropped_commits)
+        self._destination.place({"id": each.id, "superseded_at": now} for each in ended)
+        summary.earlier += len(others)
+        summary.commits += sum(map(_was_stored, self._send(self.commits, summary)))
+
+    def _is_recorded(self, wording: Wording) -> bool:
+        until = self._recorded_until.get(wording)
+        return until is not None and wording.until is not None and wording.until <= until
+
+    def _is_to_store(self, wording: Wording) -> bool:
+        is_left_out = wording.successor is not None and wording.successor.id is None
+        return _is_new(wording) and not is_left_out and not self._is_recorded(wording)
+
+    def _end(self, wordings: Sequence[Wording], summary: Summary) -> None:
+        """End the memories that the node had as current."""
+        self._destination.place(
+            {"id": each.memory.id, "position": each.item.body["position"], **_past_fields(each)}
+            for each in wordings
+            if each.memory
+        )
+        summary.earlier += len(wordings)
+
+    def _store(self, wordings: Sequence[Wording], summary: Summary) -> None:
+        results = self._send([_past_item(each) for each in wordings], summary)
+        for wording, result in zip(wordings, results, strict=True):
+            wording.id = None if "error" in result else result["id"]
+        summary.earlier += sum(map(_was_stored, results))
+
+    def _send(self, items: Sequence[ImportItem], summary: Summary) -> list[dict[str, Any]]:
+        results = []
+        for batch in batches(items):
+            results += self._destination.store(x.body for x in batch if isinstance(x, ImportItem))
+        for item, result in zip(items, results, strict=True):
+            summary.note(item, result)
+        return results
+
+
+def _is_new(wording: Wording) -> bool:
+    """Whether it is a wording of the commits that were read, and may be stored."""
+    expiry = wording.item.body.get("expires_at")
+    if wording.is_private or (expiry and datetime.fromisoformat(expiry) <= datetime.now(UTC)):
+        return False
+    return wording.memory is None and wording.since is not None
+
+
+def _has_ended(wording: Wording, confirmed: Collection[str], stale: Collection[str]) -> bool:
+    """A file that is merely missing or unreadable ends no memory."""
+    if wording.memory is None or wording.memory.id in confirmed:
+        return False
+    is_replaced = wording.successor is not None and wording.successor.id is not None
+    return is_replaced or wording.is_removed_by_commit or wording.memory.id in stale
+
+
+def _was_stored(result: Mapping[str, Any]) -> bool:
+    return "error" not in result and not result["deduped"]
+
+
+def _past_fields(wording: Wording) -> dict[str, Any]:
+    """Its source id, times and successor."""
+    assert wording.since is not None
+    assert wording.until is not None
+    body = wording.item.body
+    created_at = wording.item.heading_date or wording.written_at or wording.since
+    stamp = f"{wording.until.timestamp():.3f} {wording.content}"
+    return {
+        "source_id": past_source_id(wording.source_id, stamp),
+        "created_at": body.get("created_at") or iso(created_at),
+        "held_from": iso(wording.since),
+        "superseded_at": iso(wording.until),
+        "superseded_by": wording.successor and wording.successor.id,
+    }
+
+
+def _past_item(wording: Wording) -> ImportItem:
+    body = {name: each for name, each in wording.item.body.items() if name not in _OF_PRESENT_ONLY}
+    body |= _past_fields(wording)
+    body["previous_source_ids"] = [body["source_id"]]  # so it is compared with forgotten texts
+    body["scrub"] = True
+    return ImportItem(f"{wording.item.place} (earlier)", body)

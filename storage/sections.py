@@ -1,0 +1,54 @@
+"""The source ids and texts of imported sections, as both an import and the node read them.
+
+    a section           notes/harbour.md#Gate > Hours@TRAIL
+    an earlier wording  past:STAMP:notes/harbour.md#Gate > Hours@TRAIL
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from storage.content import field_digest
+from storage.model import PAST, Memory
+
+COMMIT: Final = "commit"
+"""The type and the source type of a commit message."""
+_MAX_SOURCE_ID_CHARS: Final = 256
+_PAST_START: Final = re.compile(rf"{PAST}[0-9a-f]{{16}}:")
+
+
+def past_source_id(source_id: str, stamp: str) -> str:
+    """The source id of an earlier wording; `stamp` tells it from the others of its section."""
+    source_id = present_source_id(source_id)
+    start = f"{PAST}{field_digest(f'{source_id} {stamp}').hex()}:"
+    if len(start + source_id) <= _MAX_SOURCE_ID_CHARS:
+        return start + source_id
+    end = "#@" + source_id.rpartition("@")[2]
+    return (start + source_id)[: _MAX_SOURCE_ID_CHARS - len(end)] + end
+
+
+def present_source_id(source_id: str) -> str:
+    """The source id that a wording had while it stood, unless that was shortened."""
+    found = _PAST_START.match(source_id)
+    return source_id[found.end() :] if found else source_id
+
+
+def key_of(source_id: str) -> str:
+    """What tells a section from the others of its file."""
+    return source_id.partition("#")[2].rpartition("@")[0]
+
+
+def without_headings(content: str, section: str | None) -> str:
+    """The text of a section; `section` is that field of its metadata."""
+    return content.partition("\n\n")[2] or content if section else content
+
+
+def is_past(source_id: str | None) -> bool:
+    """Whether it is the source id of an earlier wording."""
+    return source_id is not None and source_id.startswith(PAST)
+
+
+def may_have_past(row: Memory) -> bool:
+    """Whether its source id can be that of a section; this saves other memories a query."""
+    return row.source_id is not None and bool(key_of(row.source_id))

@@ -2,7 +2,7 @@
 
 A user cannot see what her memory has replaced, and would be surprised to find her former address
 in place of the one that was removed. So a user's memory takes its earlier versions along. Removing
-any other memory undoes its correction.
+any other memory undoes its correction. A section of a file takes its earlier wordings along.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from storage.conversations import TURN
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import derived_memories
-from storage.rows.memory import corrections, memories, sessions
+from storage.rows.memory import corrections, imported, memories, sessions
 from storage.rows.privacy import restrictions
 
 MayRemove: TypeAlias = Callable[[Memory], bool]
@@ -27,7 +27,7 @@ class Reach(msgspec.Struct):
     """What a removal concerns."""
 
     rows: list[Memory]
-    """The memories asked for, their `repetitions`, and the earlier versions of a user's."""
+    """Those asked for, their `repetitions` and earlier wordings, and a user's earlier versions."""
     derived: list[Memory] = []
     """What was derived from those."""
     replaced: list[MemoryId] = []
@@ -56,6 +56,9 @@ async def reach_of(
         repeated = await repetitions(tx, rows, may_remove, lock=lock)
         rows = rows + [row for row in repeated if row.id not in seen]
         seen.update(row.id for row in rows)
+        if wordings := {*await imported.earlier_wordings(tx, rows)} - seen:
+            rows += await removable(tx, sorted(wordings), may_remove, lock=lock)
+            seen.update(wordings)
         made = {*await descendants(tx, rows)} - seen
         derived = await memories.by_ids(tx, [*made], lock=lock) if made else []
         seen.update(made)

@@ -175,5 +175,3 @@ def _check_size(text: str, max_bytes: int) -> None:
 def field_digest(text: str) -> bytes:
     """The part of a source digest for one field."""
     return sha256(text.encode()).digest()[:FIELD_DIGEST]
-
-

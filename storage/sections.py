@@ -1,7 +1,7 @@
 """The source ids and texts of imported sections, as both an import and the node read them.
 
-    a section           notes/harbour.md#Gate > Hours@TRAIL
-    an earlier wording  past:STAMP:notes/harbour.md#Gate > Hours@TRAIL
+a section           notes/harbour.md#Gate > Hours@TRAIL
+an earlier wording  past:STAMP:notes/harbour.md#Gate > Hours@TRAIL
 """
 
 from __future__ import annotations
@@ -44,6 +44,11 @@ def without_headings(content: str, section: str | None) -> str:
     return content.partition("\n\n")[2] or content if section else content
 
 
+def text_of(content: str, metadata: str | None) -> str:
+    """As `without_headings`, for a memory's metadata."""
+    return without_headings(content, "section" if '"section"' in (metadata or "") else None)
+
+
 def is_past(source_id: str | None) -> bool:
     """Whether it is the source id of an earlier wording."""
     return source_id is not None and source_id.startswith(PAST)
@@ -51,4 +56,4 @@ def is_past(source_id: str | None) -> bool:
 
 def may_have_past(row: Memory) -> bool:
     """Whether its source id can be that of a section; this saves other memories a query."""
-    return row.source_id is not None and bool(key_of(row.source_id))
+    return row.source_id is not None and "#" in row.source_id

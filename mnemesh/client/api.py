@@ -20,6 +20,7 @@ from mnemesh.client.exceptions import (
     SpoolFull,
     UserRequired,
 )
+from mnemesh.client.imported_files import ImportedFiles
 from mnemesh.client.projects import Project
 from mnemesh.client.recall_filters import filters
 from mnemesh.client.results import (
@@ -61,6 +62,7 @@ __all__ = [
     "FoundMany",
     "HistoryEntry",
     "Hit",
+    "ImportedFiles",
     "InvalidArgument",
     "ItemDraft",
     "ItemRecord",

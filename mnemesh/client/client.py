@@ -60,10 +60,12 @@ from mnemesh.client.arguments import (
     user_text,
     wrong_type,
 )
+from mnemesh.client.blocking_route import BlockingRoute
 from mnemesh.client.connection import Connection, Destination, Route, SubscriptionState
 from mnemesh.client.conversations import acting_user
 from mnemesh.client.drafts import DraftLike, as_memory_draft
 from mnemesh.client.exceptions import InvalidArgument
+from mnemesh.client.file_imports import FileImports
 from mnemesh.client.invocation import invoke, watch_request
 from mnemesh.client.item_calls import ItemCalls
 from mnemesh.client.projects import Project, ProjectAgent, find_or_create, welcome_of
@@ -173,7 +175,7 @@ def _hello(agent: str | None, token: str | None) -> messages.Hello:
     return messages.Hello(messages.VERSION, agent, token)
 
 
-class Client(ItemCalls, SessionCalls):
+class Client(FileImports, ItemCalls, SessionCalls):
     """The API of a node for one agent. Many tasks of one trio run or event loop can share it."""
 
     def __init__(
@@ -201,6 +203,10 @@ class Client(ItemCalls, SessionCalls):
     def user_id(self) -> str | None:
         """The end user to whom `for_user` has bound this client, if any."""
         return None if self._users is None else self._users.user_id
+
+    @property
+    def _is_blocking(self) -> bool:
+        return isinstance(self._shared, BlockingRoute)
 
     def _named(self, user_id: str | None, all_users: bool = False) -> str | None:
         """The `user_id` of a call. Raises InvalidArgument if this client cannot act for it."""

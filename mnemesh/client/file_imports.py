@@ -9,46 +9,16 @@ from __future__ import annotations
 
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from importlib import import_module
-from typing import Any, TypeAlias
+from typing import Any
 
 import anyio.from_thread
 import anyio.to_thread
-import msgspec
 
 from mnemesh.client.arguments import as_tuple, wrong_type
 from mnemesh.client.exceptions import ClientError, InvalidArgument
-
-Source: TypeAlias = "str | os.PathLike[str]"
-
-
-class ImportedFiles(msgspec.Struct, frozen=True, kw_only=True):
-    """The counts of `import_files`, and what it has to report."""
-
-    stored: int  # new memories
-    updated: int  # memories whose text changed
-    known: int  # memories that were stored already
-    deleted: int  # with `sync`: memories whose file or section is gone
-    earlier: int  # with `history`: wordings that were added to the past
-    commits: int  # with `history`: new commit messages
-    failed: int  # items that were not stored
-    errors: list[str]  # of the first 20 of those
-    notes: list[str]  # what was guessed or left out
-    missing: list[str]  # empty files and folders whose memories were kept; see `delete_missing`
-
-
-class FileImport(msgspec.Struct, frozen=True, kw_only=True):
-    """The checked arguments of `import_files`."""
-
-    sources: list[str]
-    sync: bool
-    history: bool
-    delete_missing: bool
-    type: str | None
-    tags: tuple[str, ...]
-    user_id: str | None
-    general: bool
+from mnemesh.client.imported_files import FileImport, ImportedFiles, Source
 
 
 class FileImports(ABC):
@@ -57,6 +27,10 @@ class FileImports(ABC):
     @property
     @abstractmethod
     def user_id(self) -> str | None: ...
+
+    @property
+    @abstractmethod
+    def _is_blocking(self) -> bool: ...
 
     @abstractmethod
     def _named(self, user_id: str | None, all_users: bool = False) -> str | None: ...
@@ -110,7 +84,9 @@ class FileImports(ABC):
 
 
 def _paths(sources: Source | Iterable[Source]) -> list[str]:
-    listed = [sources] if isinstance(sources, str) or not isinstance(sources, Iterable) else [*sources]
+    listed = (
+        [sources] if isinstance(sources, str) or not isinstance(sources, Iterable) else [*sources]
+    )
     for each in listed:
         if not isinstance(each, str | os.PathLike):
             raise wrong_type("sources", "a path or several", each)
@@ -118,6 +94,15 @@ def _paths(sources: Source | Iterable[Source]) -> list[str]:
     if not paths or "" in paths:
         raise InvalidArgument("sources: expected at least one path, and no empty one")
     return paths
+
+
+def _finished(request: Awaitable[Any]) -> Any:
+    """The result of a request on a blocking route, which never suspends."""
+    try:
+        next(request.__await__())
+    except StopIteration as done:
+        return done.value
+    raise RuntimeError("a blocking call must not wait for an event loop")
 
 
 def _run(invoke: Callable[[str, Mapping[str, Any]], Any], given: FileImport) -> ImportedFiles:

@@ -48,7 +48,7 @@ STORES: Final = frozenset(
 """The operations that store a caller's text."""
 RETURN_SUMMARY: Final = ("start_session", "end_session")
 """Writes whose result has a stored text, which a closed block must not get."""
-NEVER_NARROWED: Final = frozenset(("export_memories", "check_import", "watch"))
+NEVER_NARROWED: Final = frozenset(("export_memories", "check_import", "list_imported", "watch"))
 """The reads that feed no prompt, and must be complete; see `may_have_lost_block`."""
 NEEDS_NO_USER: Final = frozenset(("erase_selection", "issue_token"))
 """The operations of administrators and officers in which a `user_id` is only an option."""

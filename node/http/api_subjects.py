@@ -42,8 +42,8 @@ SUBJECTS: Final = (
     Subject(
         "Import and export",
         "Move memories in and out as JSON Lines, and follow new ones.",
-        ("memory.transfer", "memory.exports"),
-        ("import_memories", "check_import", "export_memories"),
+        ("memory.transfer", "memory.imported", "memory.exports"),
+        ("import_memories", "check_import", "list_imported", "place_imported", "export_memories"),
     ),
     Subject(
         "Items",

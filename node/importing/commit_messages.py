@@ -26,7 +26,11 @@ def stored_commits(memories: Iterable[StoredText], origin: Origin) -> dict[str, 
 
 
 def commit_item(
-    commit: Commit, origin: Origin, folder: Path, private: Collection[Path], extras: Mapping[str, Any]
+    commit: Commit,
+    origin: Origin,
+    folder: Path,
+    private: Collection[Path],
+    extras: Mapping[str, Any],
 ) -> ImportItem | None:
     """The line for a commit; None if it has no message, or changed only private notes."""
     paths = [each.path for each in commit.changes if each.path not in private]

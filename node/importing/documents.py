@@ -33,8 +33,8 @@ from node.importing.sources import (
 from node.importing.sync import Sync
 from node.importing.timeline import Timeline, changed_at
 from node.importing.wordings import Pairing, Wording
-from storage.sections import COMMIT, present_source_id
 from storage.content import field_digest
+from storage.sections import COMMIT, present_source_id
 
 CACHED_VERSIONS: Final = 256
 """Parsed files that are kept, since a reverted commit brings a blob back."""
@@ -65,7 +65,11 @@ class Documents:
         seen: set[str] = set()  # a file may be named twice, or be linked
         for source in self.existing:
             for entry in read_items(source, extras, only_documents, self.findings):
-                if isinstance(entry, ImportItem) and entry.file and entry.body["source_id"] not in seen:
+                if (
+                    isinstance(entry, ImportItem)
+                    and entry.file
+                    and entry.body["source_id"] not in seen
+                ):
                     seen.add(entry.body["source_id"])
                     self.by_file[entry.file].append(Wording(entry))
         self.present = [each for wordings in self.by_file.values() for each in wordings]
@@ -88,7 +92,9 @@ class Documents:
                     with self.timeline(repository, repository.commits(), source) as timeline:
                         timeline.date(undated)
             except GitError as error:
-                self.notes.append((f"guessed: the dates are those of the files; {error}", source.name))
+                self.notes.append(
+                    (f"guessed: the dates are those of the files; {error}", source.name)
+                )
         self.date_lines()
         if not is_dry_run:
             with suppress(NotAllowed):  # then the node follows `previous_source_ids`
@@ -123,7 +129,9 @@ class Documents:
     def _has_left(self, stored: Wording) -> bool:
         """Whether its file is gone or was read, so that an equal text is no mere copy."""
         assert stored.memory is not None
-        return stored.item.trail in self.findings.complete or self._on_disk.is_removable(stored.memory)
+        return stored.item.trail in self.findings.complete or self._on_disk.is_removable(
+            stored.memory
+        )
 
     @cached_property
     def _on_disk(self) -> Sync:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from mnemesh.client.exceptions import InvalidArgument, Refused
-from mnemesh.client.file_imports import FileImport, ImportedFiles
+from mnemesh.client.imported_files import FileImport, ImportedFiles
 from node.importing.destination import Destination, NotAllowed
 from node.importing.git_log import GitError
 from node.importing.job import ImportJob, Mode
@@ -75,7 +75,10 @@ def _import(destination: Destination, given: FileImport) -> ImportedFiles:
         failed=summary.failed + summary.refused,
         errors=[f"{each['place']}: {each['error']}" for each in summary.failures],
         notes=[f"{note.place}: {note.text}" for note in summary.notes(findings)]
-        + [f"{count} texts are already due under {rule}" for rule, count in summary.past_ttl.items()],
+        + [
+            f"{count} texts are already due under {rule}"
+            for rule, count in summary.past_ttl.items()
+        ],
         missing=[str(path) for path in job.kept],
     )
 

@@ -51,6 +51,7 @@ class History:
         self._left_places: list[Wording] = []  # of sections whose memory stays current
         self._dated_by_log: set[Wording] = set()  # known sections that get the dates of the log
         self._recorded_until: dict[Wording, datetime] = {}
+        self._of_moves = Summary()
         documents.compare()
         for source, repository in repositories.items():
             self._read_log(source, repository, restart=restart)
@@ -59,9 +60,16 @@ class History:
         self._date_lines()
 
     @property
-    def earlier_count(self) -> int:
-        """How many wordings end, at most."""
-        return sum(each.memory is not None or _is_new(each) for each in self._past)
+    def removed_ids(self) -> set[str]:
+        """The memories that a commit has removed, even if it left a file or folder empty."""
+        return {each.memory.id for each in self._past if each.memory and each.is_removed_by_commit}
+
+    def count(self, stale: Sequence[StoredText], summary: Summary) -> None:
+        """Count for a dry run what `finish` would add, at most."""
+        ending = {each.memory.id for each in self._past if each.memory} | {x.id for x in stale}
+        ending -= {each.memory.id for each in self._documents.present if each.memory}
+        summary.earlier = len(ending) + sum(map(_is_new, self._past)) + len(self._left_places)
+        summary.commits = len(self.commits)
 
     def _read_log(self, source: Path, repository: Repository, *, restart: bool) -> None:
         documents = self._documents
@@ -90,14 +98,16 @@ class History:
         no_longer_shared = timeline.private - documents.by_file.keys()
         self.private_trails.update(Origin.of(path).trail for path in no_longer_shared)
         for commit in commits[known:]:
-            item = commit_item(commit, origin, repository.folder, timeline.private, documents.extras)
+            item = commit_item(
+                commit, origin, repository.folder, timeline.private, documents.extras
+            )
             if item is not None and commit.hash not in stored:
                 self.commits.append(item)
 
     def _add_stored_wordings(self) -> None:
         """Find the node's wordings in the log, and add those that no commit has."""
         documents = self._documents
-        moved = {old: new for old, new in documents.moved}
+        moved = dict(documents.moved)
         pairing = Pairing([*documents.gone, *moved], reversed(self._past))
         for stored, logged in pairing.by(lambda each: (each.item.trail, imported_digest(each))):
             if stored not in moved:
@@ -189,9 +199,9 @@ class History:
             if is_new or each in self._dated_by_log:
                 body["held_from"] = iso(each.since)
 
-    def move(self, summary: Summary) -> None:
+    def move(self) -> None:
         """Move the memories of moved sections; call it before the present is imported."""
-        self._store(self._left_places, summary)
+        self._store(self._left_places, self._of_moves)
         arrived = {each.successor for each in self._left_places}
 
         def held_from(each: Wording) -> dict[str, str]:
@@ -203,6 +213,9 @@ class History:
         """Store the past, after the present. `stale` are the memories that the sources lack."""
         for each in self._documents.present:
             each.id = confirmed.by_source_id.get(each.source_id)
+        summary.earlier += self._of_moves.earlier
+        for failure in self._of_moves.failures:
+            summary.fail(**failure)
         stale_ids = {each.id for each in stale}
         earlier: dict[Wording | None, list[Wording]] = defaultdict(list)
         for each in self._past:

@@ -91,7 +91,7 @@ class ImportJob:
             except NotAllowed:  # the credential may store memories, but not read or change them
                 findings.note(NOT_HIDDEN, "front matter")
         if self._history is not None and self._mode.dry_run:
-            self._history.count(summary)
+            self._history.count(stale, summary)
         elif self._history is not None and confirmed is not None:
             self._history.finish(confirmed, stale, summary)
         return stale

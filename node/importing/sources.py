@@ -119,7 +119,6 @@ class Findings:
     def note(self, text: str, place: str, count: int = 1) -> None:
         add_note(self.notes, text, place, count, MAX_NOTES)
 
-
     def for_another_file(self) -> Findings:
         """Empty findings that know what these know of folders."""
         return replace(self, notes={}, complete=set(), private=set())

@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
-from node.importing.sources import Entry, ImportFault, ImportItem, SkippedFile
+from node.importing.parsers.piece import is_routine
+from node.importing.sources import Entry, Findings, ImportFault, ImportItem, SkippedFile
 from storage.model import RELATED_FORMAT
 
 BATCH_ITEMS: Final = 200
@@ -23,6 +24,15 @@ WITHHELD: Final = "withheld"
 """The error code of a text that was forgotten or restricted, which is no fault of its file."""
 
 Batch: TypeAlias = list[ImportItem | ImportFault]
+_HIDDEN: Final = "not shared: it resembles a memory that was made private or archived"
+_SCRUBBED: Final = "removed: credentials or private text"
+_WITHHELD: Final = "left out: it resembles a restricted, forgotten or erased memory; see --restore"
+
+
+class Note(NamedTuple):
+    place: str
+    text: str
+    times: int
 
 
 @dataclass(slots=True)
@@ -111,6 +121,15 @@ class Summary:
             _count_place(self.withheld, item.place)
         elif "error" in result:
             self.fail(item.place, result["error"], refused=result["status"] == GONE)
+
+    def notes(self, findings: Findings) -> list[Note]:
+        """What the node decided, and then what reading has shown, with the routine notes last."""
+        hidden = [Note(place, _HIDDEN, times) for place, times in self.hidden.items()]
+        withheld = [Note(place, _WITHHELD, times) for place, times in self.withheld.items()]
+        scrubbed = [Note(place, _SCRUBBED, times) for place, times in self.scrubbed.items()]
+        found = [Note(place, text, times) for text, (place, times) in findings.notes.items()]
+        found.sort(key=lambda note: is_routine(note.text))
+        return hidden + withheld + scrubbed + found
 
 
 def is_related(line: Mapping[str, Any]) -> bool:

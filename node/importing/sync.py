@@ -99,8 +99,12 @@ class Sync:
     @cached_property
     def _unread(self) -> set[str]:
         """The trails and earlier paths of the files that were not read completely."""
-        origins = (each for each in map(Origin.of, self._disk.files) if each.trail not in self._complete)
-        return {name for x in origins for name in (x.trail, x.earlier_trail, normalize("NFC", x.path))}
+        origins = (
+            each for each in map(Origin.of, self._disk.files) if each.trail not in self._complete
+        )
+        return {
+            name for x in origins for name in (x.trail, x.earlier_trail, normalize("NFC", x.path))
+        }
 
 
 class _Places:

@@ -115,7 +115,9 @@ class Timeline:
         if change.old_blob is None:
             return []
         version = self._read(change.old_path, change.old_blob)
-        is_private = version.is_private or not self.private.isdisjoint((change.path, change.old_path))
+        is_private = version.is_private or not self.private.isdisjoint(
+            (change.path, change.old_path)
+        )
         if is_private:
             self.private.add(change.old_path)
         return [Wording(item, is_private=is_private) for item in version.sections]

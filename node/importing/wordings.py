@@ -78,7 +78,9 @@ class Pairing:
         self.new = [*new]
 
     def by(
-        self, key: Callable[[Wording], Hashable], old_key: Callable[[Wording], Hashable] | None = None
+        self,
+        key: Callable[[Wording], Hashable],
+        old_key: Callable[[Wording], Hashable] | None = None,
     ) -> list[tuple[Wording, Wording]]:
         """The pairs with equal keys, in their order."""
         waiting: dict[Hashable, list[Wording]] = defaultdict(list)

@@ -24,11 +24,22 @@ from node.memory.forget import checked_filters, missing
 from node.memory.imports.earlier_imports import Earlier, key_of
 from node.memory.soft_delete import expire_rows, hide_rows
 from node.memory.superseding.replacement import release
-from node.memory.writing.drafts import DEFAULT_TYPE, SOURCE_FIELDS, Draft, PreparedDraft, as_stored, check_type_and_tags, digest_parts, normal_content, pop_suppressed, with_source_tags
-from storage.content import field_digest
+from node.memory.writing.drafts import (
+    DEFAULT_TYPE,
+    SOURCE_FIELDS,
+    Draft,
+    PreparedDraft,
+    as_stored,
+    check_type_and_tags,
+    digest_parts,
+    held_after,
+    normal_content,
+    pop_suppressed,
+    with_source_tags,
+)
 from node.memory.writing.versions import revise
 from node.memory.writing.writer import RememberResult
-from storage.content import NormalContent
+from storage.content import NormalContent, field_digest
 from storage.conversations import TURN
 from storage.errors import Conflict, InvalidInput, NotFound, StateConflict
 from storage.filters import Filters, real
@@ -51,6 +62,7 @@ from storage.rows.deletion import tombstones
 from storage.rows.maintenance import memory_jobs
 from storage.rows.memory import history, imported, memories, memory_lists, new_memories
 from storage.rows.memory.imported import SourceKey
+from storage.sections import is_past, may_have_past, text_of
 from storage.users import UserId
 
 NEVER: Final = datetime.max.replace(tzinfo=UTC)
@@ -92,6 +104,7 @@ class Changes:
     sequence: str | None = None  # name of an ordered series, such as a conversation
     position: int | None = None
     created_at: datetime | None = None
+    held_from: datetime | None = None
     source: SourceKey | None = None
     """Replaces source id, source type, speaker and scope."""
 
@@ -117,7 +130,9 @@ class MetadataConflict(StateConflict):
         super().__init__("duplicate", "the same text is stored with other metadata", memory_id)
 
 
-class _Text(msgspec.Struct, frozen=True):
+class NewText(msgspec.Struct, frozen=True):
+    """The text that a change gives a memory."""
+
     content: NormalContent
     vector: NDArray[np.float32] | None
 
@@ -148,18 +163,18 @@ async def modify(
     """
     _check(changes)
     context.db.check_space()
-    text = None if changes.content is None else await _embed(context, changes.content)
+    text = None if changes.content is None else await embed_text(context, changes.content)
 
     async def work(tx: Tx) -> list[Changed]:
         old = await _modifiable(tx, context, agent, memory_id, changes)
         if if_version is not None and old.hlc != if_version:
             raise VersionConflict(old.hlc)
-        return [await _change(tx, context, old, changes, text, actor)]
+        return [await change_row(tx, context, old, changes, text, actor)]
 
-    return (await _commit(context, agent.id, agent.user_id, actor, work))[0].memory
+    return (await commit_changes(context, agent.id, agent.user_id, actor, work))[0].memory
 
 
-async def _commit(
+async def commit_changes(
     context: WriteContext,
     agent_id: AgentId,
     user_id: UserId | None,
@@ -184,9 +199,21 @@ async def _commit(
                 live = [row for row in rows if row.deleted_at is None]
                 await hide_rows(tx, context.node, live, Cause.EDIT, actor=actor, reason=EDITED)
             await _pass_on(tx, context, old, new, actor)
+            if old.visibility is not new.visibility and new.visibility is not Visibility.GLOBAL:
+                await _hide_earlier_wordings(tx, context, new, actor)
         return changed
 
     return await context.publisher.commit_in_turn(agent_id, with_derived)
+
+
+async def _hide_earlier_wordings(tx: Tx, context: WriteContext, hidden: Memory, actor: str) -> None:
+    """As derived memories, they do not become global again with their section."""
+    ids = await imported.earlier_wordings(tx, [hidden])
+    for row in await memories.lock_live(tx, ids) if ids else ():
+        if row.visibility not in (hidden.visibility, Visibility.ARCHIVED):
+            changes = Changes(visibility=hidden.visibility)
+            changed = await change_row(tx, context, row, changes, None, actor)
+            await _pass_on(tx, context, row, changed.memory, actor)
 
 
 async def _pass_on(tx: Tx, context: WriteContext, old: Memory, new: Memory, actor: str) -> None:
@@ -217,7 +244,7 @@ async def _pass_on(tx: Tx, context: WriteContext, old: Memory, new: Memory, acto
             metadata=(new.metadata or "") if old.metadata != new.metadata else None,
         )
         if row.id not in erased:
-            await _change(tx, context, row, changes, None, actor)
+            await change_row(tx, context, row, changes, None, actor)
 
 
 def _check(changes: Changes) -> None:
@@ -240,9 +267,9 @@ async def merge(
     type replaces the default one. The text and all other fields stay. A draft with the same source
     also replaces text, metadata, sequence and position, but only those that changed in the source
     since its last draft, whose digest is `last_digest`; a time that it gives replaces the stored
-    one. `keep` is as in `_commit`. Raises as `modify`, and MetadataConflict.
+    one. `keep` is as in `commit_changes`. Raises as `modify`, and MetadataConflict.
     """
-    text = _Text(draft.content, draft.vector)
+    text = NewText(draft.content, draft.vector)
     digest = draft.source_digest
     actor = draft.draft.actor
     rows: list[Memory] = []
@@ -259,7 +286,7 @@ async def merge(
             last = (await new_memories.source_digests(tx, [found.id])).get(found.id)
         changes = changes_from(context, rows[0], draft, last)
         new_text = None if changes.content is None else text
-        changed = await _change(tx, context, rows[0], changes, new_text, actor)
+        changed = await change_row(tx, context, rows[0], changes, new_text, actor)
         if draft.stored_digest is not None:
             await new_memories.set_source_digest(tx, found.id, draft.stored_digest)
         return [changed]
@@ -267,7 +294,7 @@ async def merge(
     planned = changes_from(context, found, draft, last_digest)
     if digest in (None, last_digest) and planned == Changes():
         return RememberResult(found, deduped=True)
-    done = await _commit(context, found.agent_id, found.user_id, actor, work, keep)
+    done = await commit_changes(context, found.agent_id, found.user_id, actor, work, keep)
     old, new = (rows[0], done[0].memory) if done else (found, found)
     merged = tuple(name for name in RECORDED if getattr(old, name) != getattr(new, name))
     return RememberResult(new, deduped=True, merged=merged)
@@ -299,13 +326,13 @@ async def rename_sources(context: WriteContext, found: Sequence[Earlier]) -> Non
                 expires_at=old.expires_at or draft.expires_at,
             )
             with suppress(StateConflict):  # raised before anything is written
-                changed.append(await _change(tx, context, old, changes, None, draft.actor))
+                changed.append(await change_row(tx, context, old, changes, None, draft.actor))
                 await imported.set_source_visibility(tx, old.id, draft.visibility)
         return changed
 
     for (agent_id, user_id), group in by_owner.items():
         actor = next(iter(group.values())).draft.actor
-        await _commit(context, agent_id, user_id, actor, work)
+        await commit_changes(context, agent_id, user_id, actor, work)
 
 
 async def change_items(
@@ -323,14 +350,14 @@ async def change_items(
         for old in await memories.lock_live(tx, ids):
             draft = drafts[old.id]
             changes = changes_from(context, old, draft)
-            text = None if changes.content is None else _Text(draft.content, draft.vector)
-            changed.append(await _change(tx, context, old, changes, text, draft.draft.actor))
+            text = None if changes.content is None else NewText(draft.content, draft.vector)
+            changed.append(await change_row(tx, context, old, changes, text, draft.draft.actor))
         return changed
 
     for first in range(0, len(drafts), BATCH_ROWS):
         ids = [*drafts][first : first + BATCH_ROWS]
         given = drafts[ids[0]].draft
-        await _commit(context, given.agent_id, given.user_id, given.actor, work)
+        await commit_changes(context, given.agent_id, given.user_id, given.actor, work)
 
 
 def changes_from(
@@ -361,6 +388,7 @@ def changes_from(
         sequence=_newer(old.sequence, given.sequence, has_source),
         position=_newer(old.position, given.position, has_source),
         created_at=_newer(old.created_at, given.created_at, has_source and not given.exported),
+        held_from=None if given.exported else _newer(old.held_from, given.held_from, has_source),
     )
     if digest is None:
         return changes
@@ -455,7 +483,7 @@ async def modify_matching(
         for memory_id in ids:
             with suppress(NotFound, StateConflict):  # raised before anything is written
                 old = await _modifiable(tx, context, agent, memory_id, changes)
-                changed.append(await _change(tx, context, old, changes, None, actor))
+                changed.append(await change_row(tx, context, old, changes, None, actor))
         return changed
 
     while ids := await context.db.read(
@@ -468,7 +496,7 @@ async def modify_matching(
         users=agent.users,
     ):
         check()
-        done = await _commit(context, agent.id, agent.user_id, actor, work)
+        done = await commit_changes(context, agent.id, agent.user_id, actor, work)
         total = total + len(done)
         after = ids[-1]
     return total
@@ -482,7 +510,7 @@ async def archive_all(context: WriteContext, agent: AgentProfile, *, actor: str)
     async def work(tx: Tx) -> list[Changed]:
         rows = await memories.lock_live(tx, ids)
         changed = [
-            await _change(tx, context, row, archived, None, actor)
+            await change_row(tx, context, row, archived, None, actor)
             for row in rows
             if row.agent_id == agent.id
         ]
@@ -498,11 +526,12 @@ async def archive_all(context: WriteContext, agent: AgentProfile, *, actor: str)
     return total
 
 
-async def _embed(context: WriteContext, text: str) -> _Text:
+async def embed_text(context: WriteContext, text: str) -> NewText:
+    """A text for `change_row`. Raises as `remember`."""
     content = normal_content(context, text)
     if refused := await pop_suppressed(context, {0: content}):  # a text blocked after an erasure
         raise refused[0]
-    return _Text(content, as_stored(await context.embedder.embed([content.storage]))[0])
+    return NewText(content, as_stored(await context.embedder.embed([content.storage]))[0])
 
 
 async def _modifiable(
@@ -533,14 +562,15 @@ async def _modifiable(
     return row
 
 
-async def _change(
+async def change_row(
     tx: Tx,
     context: WriteContext,
     old: Memory,
     changes: Changes,
-    text: _Text | None,
+    text: NewText | None,
     actor: str,
 ) -> Changed:
+    """Change a locked row, within `commit_changes`. Raises StateConflict before it writes."""
     now = context.now()
     new = _apply(old, changes, text)
     kind, tags = check_type_and_tags(new.type, new.tags, new.importance)
@@ -560,14 +590,23 @@ async def _change(
     await _record_history(tx, old, new, now, actor)
     if text is not None and new.source_type != ITEM:
         await memory_jobs.requeue(tx, old.id, itself=True)
-        if old.superseded_by is not None:  # its source has a new text, which nothing replaced
+        if old.superseded_by is not None and _says_something_new(old, new):
             await release(tx, context, old)
             await memories.supersede(tx, {old.id: None}, now, actor, old.hlc)
             new = replace(new, superseded_by=None, superseded_at=None, corrected=False)
     return Changed(await revise(tx, context, old, replace(new, updated_by=actor), vector), old)
 
 
-def _apply(old: Memory, changes: Changes, text: _Text | None) -> Memory:
+def _says_something_new(old: Memory, new: Memory) -> bool:
+    """Whether its source has a new text, which nothing has replaced. Headings do not count."""
+    if not may_have_past(new):
+        return True
+    is_reworded = text_of(old.content, old.metadata) != text_of(new.content, new.metadata)
+    return is_reworded and not is_past(new.source_id)
+
+
+def _apply(old: Memory, changes: Changes, text: NewText | None) -> Memory:
+    created_at = changes.created_at or old.created_at
     expires_at = changes.expires_at or old.expires_at
     tags = old.tags if changes.tags is None else changes.tags
     removed = {name_key(tag) for tag in changes.remove_tags}
@@ -583,7 +622,8 @@ def _apply(old: Memory, changes: Changes, text: _Text | None) -> Memory:
         metadata=old.metadata if changes.metadata is None else changes.metadata or None,
         sequence=old.sequence if changes.sequence is None else changes.sequence,
         position=old.position if changes.position is None else changes.position,
-        created_at=changes.created_at or old.created_at,
+        created_at=created_at,
+        held_from=held_after(created_at, changes.held_from or old.held_from),
     )
     if (key := changes.source) is not None:
         new = replace(new, source_id=key.source_id, source_type=key.source_type)

@@ -15,7 +15,7 @@ from storage.local_node import LocalNode
 from storage.memory_changes import Cause
 from storage.model import Hlc, Memory, MemoryId
 from storage.postgres.pool import Tx
-from storage.rows.memory import history, memories
+from storage.rows.memory import history, imported, memories
 from storage.rows.privacy import restrictions
 from storage.rows.search import cluster_rows
 
@@ -35,9 +35,13 @@ async def soft_delete_rows(
     """`hide_rows` for rows and the memories derived from them; returns the ids of both.
 
     Derived memories get the cause SOURCE, also those among `rows`, and so return with their source.
+    The same goes for the earlier wordings of a section.
     """
-    derived = await derivations.descendants(tx, rows)
-    await derivations.deleted(tx, rows, derived, actor)
+    wordings = await imported.earlier_wordings(tx, rows)
+    texts = [*rows, *await memories.lock_live(tx, wordings)] if wordings else rows
+    derived = await derivations.descendants(tx, texts)
+    await derivations.deleted(tx, texts, derived, actor)
+    derived = [*derived, *wordings]
     facts = await memories.lock_live(tx, derived) if derived else []
     fact_ids = {row.id for row in facts}
     sources = [row for row in rows if row.id not in fact_ids]

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
 from node.memory.context import WriteContext
 from node.memory.writing.versions import revise
 from storage.memory_changes import Cause
-from storage.model import Memory
+from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
-from storage.rows.memory import history, memories
+from storage.rows.memory import history, imported, memories
 from storage.rows.mesh import withdrawals
 from storage.rows.privacy import restrictions
 
@@ -62,7 +63,7 @@ async def undelete_derived(tx: Tx, context: WriteContext, source: Memory, *, act
     Restricted ones will return when their restriction is lifted.
     """
     sources = [source]
-    while ids := await context.derivations.returning_with(tx, sources):
+    while ids := await _returning_with(tx, context, sources):
         sources = []
         rows = await memories.by_ids(tx, ids, lock=True)
         restricted = await restrictions.among(tx, ids)
@@ -72,3 +73,8 @@ async def undelete_derived(tx: Tx, context: WriteContext, source: Memory, *, act
                 continue
             if await undelete_row(tx, context, row, actor=actor, reason=SOURCE_RECOVERED):
                 sources.append(row)
+
+
+async def _returning_with(tx: Tx, context: WriteContext, rows: Sequence[Memory]) -> list[MemoryId]:
+    derived = await context.derivations.returning_with(tx, rows)
+    return derived + await imported.wordings_deleted_with(tx, rows)

@@ -22,7 +22,7 @@ from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import user_scopes
 from storage.rows.knowledge import derived_memories
-from storage.rows.memory import memories
+from storage.rows.memory import imported, memories
 from storage.rows.privacy import orders, restrictions
 from storage.user_scope import UserScope
 
@@ -32,15 +32,16 @@ REASON = "restricted"
 async def restrict(
     context: WriteContext, ids: Sequence[MemoryId], *, actor: str, at: datetime | None = None
 ) -> list[MemoryId]:
-    """Restrict up to 500 memories and the claims derived from them. Idempotent.
+    """Restrict up to 500 memories, their earlier wordings and the claims derived from them.
 
-    Returns those of this node's agents that were not restricted before; peers delete their copies
+    Idempotent. Returns those of this node's agents that were not restricted before; peers delete their copies
     of them. Copies of other nodes' memories are hidden here, since their home may be down.
     """
 
     async def work(tx: Tx) -> list[MemoryId]:
-        derived = await derived_memories.derived_from(tx, ids)
-        rows = await memories.by_ids(tx, sorted({*ids, *derived}), lock=True)
+        texts = [*ids, *await _earlier_wordings(tx, ids)]
+        derived = await derived_memories.derived_from(tx, texts)
+        rows = await memories.by_ids(tx, sorted({*texts, *derived}), lock=True)
         own = [row for row in rows if context.node.keys.has_agent(row.agent_id)]
         live = [row for row in own if row.deleted_at is None]
         await hide_rows(tx, context.node, live, Cause.RESTRICTION, actor=actor, reason=REASON)
@@ -62,6 +63,8 @@ async def lift(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) ->
     Idempotent.
     """
     free = {*ids} - await context.db.read(orders.still_restricted, ids)
+    wordings = await context.db.read(_earlier_wordings, [*free])
+    free |= {*wordings} - await context.db.read(orders.still_restricted, wordings)
     derived = await context.db.read(derived_memories.released_with, [*free])
     free |= {*derived} - await context.db.read(orders.still_restricted, derived)
     restored = []
@@ -70,6 +73,10 @@ async def lift(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) ->
         if await context.publisher.commit(_lift, context, memory_id, actor):
             restored.append(memory_id)
     return sorted(restored)
+
+
+async def _earlier_wordings(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
+    return await imported.earlier_wordings(tx, await memories.by_ids(tx, ids))
 
 
 async def _lift(tx: Tx, context: WriteContext, memory_id: MemoryId, actor: str) -> bool:

@@ -11,12 +11,11 @@ from mnemesh.client.chat import DOCUMENT, TOOL
 from node.memory.context import WriteContext
 from node.memory.writing import late_writes
 from node.memory.writing.drafts import Draft
-from storage.content import field_digest
 from node.memory.writing.remember import Turn
 from node.sessions.conversation import Conversation, Message, StoredTurn
 from node.sessions.history import Continuation, continuation, sends_only_new
 from node.sessions.wordings import Wordings
-from storage.content import check_text, normal_label
+from storage.content import check_text, field_digest, normal_label
 from storage.identity import clock
 from storage.model import Hlc, to_ms
 from storage.postgres.pool import Tx

@@ -22,11 +22,10 @@ from msgspec import structs
 from mnemesh.client.chat import shortened
 from mnemesh.private_text import TAG
 from mnemesh.scrub import without_context, without_credentials, without_embedded
-from storage.content import field_digest
 from node.memory.writing.remember import Turn
 from node.memory.writing.scrubbing import Scrubbed
 from node.sessions.conversation import Message
-from storage.content import check_text
+from storage.content import check_text, field_digest
 
 Mask = Callable[[bytes], bytes]
 

@@ -8,7 +8,12 @@ from typing import Final
 
 from ops.clients.source import PACKAGE
 
-SOURCES: Final = {"client": "Client", "item_calls": "ItemCalls", "session_calls": "SessionCalls"}
+SOURCES: Final = {
+    "client": "Client",
+    "item_calls": "ItemCalls",
+    "session_calls": "SessionCalls",
+    "file_imports": "FileImports",
+}
 """The classes with the asynchronous methods, by module."""
 
 WRAPPED_BY_HAND: Final = ("watch", "project", "join")

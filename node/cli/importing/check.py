@@ -8,10 +8,10 @@ from hashlib import sha256
 from typing import Any
 
 from node.cli.importing.run import Items
-from node.importing.summary import Confirmed, Summary, batches
 from node.cli.node_api import Node
 from node.cli.progress import shown_progress
 from node.importing.sources import ImportItem, SkippedFile
+from node.importing.summary import Confirmed, Summary, batches
 
 
 def check_import(

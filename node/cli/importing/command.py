@@ -28,17 +28,17 @@ from node.cli.importing.report import (
 )
 from node.cli.importing.run import ImportRun
 from node.cli.importing.source_paths import SourcePaths
-from node.importing.destination import NotAllowed, StoredText
-from node.importing.git_log import GitError
-from node.importing.job import ImportJob, Mode
-from node.importing.summary import SHOWN, Confirmed, Summary
-from node.importing.sync import delete
 from node.cli.node_api import Api, Node, given_url, open_node
 from node.cli.terminal import print_json
 from node.cli.user_options import general_option, user_fields
+from node.importing.destination import NotAllowed, StoredText
+from node.importing.git_log import GitError
+from node.importing.job import ImportJob, Mode
 from node.importing.parsers.formats import FORMATS
 from node.importing.parsers.times import ORDER_NAMES
 from node.importing.sources import ReadOptions
+from node.importing.summary import SHOWN, Confirmed, Summary
+from node.importing.sync import delete
 
 
 def _checked_encoding(
@@ -54,7 +54,9 @@ def _checked_encoding(
 
 
 @click.command(
-    "import", cls=Command, common=("--user", "--agent", "--tag", "--dry-run", "--sync", "--history", "--json")
+    "import",
+    cls=Command,
+    common=("--user", "--agent", "--tag", "--dry-run", "--sync", "--history", "--json"),
 )
 @click.argument(
     "sources",
@@ -130,7 +132,9 @@ def _checked_encoding(
 @click.option("--restore", is_flag=True, help="Also store texts that were forgotten or erased.")
 @click.option("--dry-run", is_flag=True, help="Show what would happen, but change nothing.")
 @click.option(
-    "--restart", is_flag=True, help="Start from the beginning of an interrupted import, or of the log."
+    "--restart",
+    is_flag=True,
+    help="Start from the beginning of an interrupted import, or of the log.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print the summary as JSON.")
 @node_options

@@ -7,30 +7,23 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import asdict
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import click
 
-from node.importing.summary import SHOWN, Summary
 from node.cli.terminal import safe
 from node.importing.parsers.formats import BY_SUFFIX
 from node.importing.parsers.piece import is_routine
 from node.importing.sources import Findings
+from node.importing.summary import SHOWN, Note, Summary
 
 MAX_IMPORTANT_NOTES: Final = 3 * SHOWN
 """More of these are listed than of the routine notes, since the user may have to act on them."""
-_HIDDEN: Final = "not shared: it resembles a memory that was made private or archived"
-_SCRUBBED: Final = "removed: credentials or private text"
-_WITHHELD: Final = "left out: it resembles a restricted, forgotten or erased memory; see --restore"
 
 
-class _Note(NamedTuple):
-    place: str
-    text: str
-    times: int
-
-
-def json_report(summary: Summary, findings: Findings, *, dry_run: bool, history: bool) -> dict[str, Any]:
+def json_report(
+    summary: Summary, findings: Findings, *, dry_run: bool, history: bool
+) -> dict[str, Any]:
     """What `--json` prints, apart from the counts of a sync."""
     report = asdict(summary)
     del report["hidden"], report["withheld"], report["scrubbed"]  # They are among the notes.
@@ -40,7 +33,7 @@ def json_report(summary: Summary, findings: Findings, *, dry_run: bool, history:
         del report["earlier"], report["commits"]
     report["notes"] = [
         {"place": note.place, "note": note.text, "count": note.times}
-        for note in _notes(summary, findings)
+        for note in summary.notes(findings)
     ]
     if dry_run:
         report["dry_run"] = True
@@ -86,7 +79,7 @@ def print_report(counts: str, summary: Summary, findings: Findings, *, has_sourc
         click.echo(f"files skipped: {summary.skipped}", err=True)
         skipped = [(each["place"], each["reason"]) for each in summary.skipped_files]
         print_places(skipped, total=summary.skipped)
-    notes = _notes(summary, findings)
+    notes = summary.notes(findings)
     important = [note for note in notes if not is_routine(note.text)]
     routine = [note for note in notes if is_routine(note.text)]
     _print_notes("notes:", important, limit=MAX_IMPORTANT_NOTES)
@@ -109,17 +102,7 @@ def print_places(shown: Sequence[tuple[str, str]], *, total: int) -> None:
         click.echo(f"  and {total - len(shown)} more", err=True)
 
 
-def _notes(summary: Summary, findings: Findings) -> list[_Note]:
-    """What the node decided, and then what reading has shown, with the routine notes last."""
-    hidden = [_Note(place, _HIDDEN, times) for place, times in summary.hidden.items()]
-    withheld = [_Note(place, _WITHHELD, times) for place, times in summary.withheld.items()]
-    scrubbed = [_Note(place, _SCRUBBED, times) for place, times in summary.scrubbed.items()]
-    found = [_Note(place, text, times) for text, (place, times) in findings.notes.items()]
-    found.sort(key=lambda note: is_routine(note.text))
-    return hidden + withheld + scrubbed + found
-
-
-def _print_notes(heading: str, notes: Sequence[_Note], *, limit: int) -> None:
+def _print_notes(heading: str, notes: Sequence[Note], *, limit: int) -> None:
     if not notes:
         return
     click.echo(heading, err=True)

@@ -188,5 +188,3 @@ class ImportRun:
             text = f"stopped after {self._summary.read}; run the same command to continue"
             click.echo(text, err=True)
             raise
-
-

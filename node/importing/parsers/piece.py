@@ -24,7 +24,8 @@ NOT_UTF8: Final = "is not UTF-8 text; give its encoding, such as --encoding wind
 NO_TEXT: Final = "contains NUL characters; if it is UTF-16 text, use --encoding utf-16-le"
 _ROUTINE: Final = re.compile(
     "guessed: this row is|left out: (images|navigation|page numbers|chapters without|embedded"
-    "|hidden files|what git ignores|media, notices|notices|lines without a speaker|the message fields)"
+    "|hidden files|what git ignores"
+    "|media, notices|notices|lines without a speaker|the message fields)"
 )
 
 

@@ -26,6 +26,7 @@ from storage.rows.deletion import removal_marks, tombstones
 from storage.rows.deletion.removal_marks import OwnedId
 from storage.rows.memory import corrections, history, memories
 from storage.rows.memory.corrections import Mark
+from storage.sections import is_past
 
 ACTOR: Final = "import"
 """Tells a value that an import has restored from one that the importing agent has changed."""
@@ -47,6 +48,7 @@ async def without_removed_successors(
         at: line
         for at, draft in drafts.items()
         if (line := draft.exported) and line.superseded_by and line.user_id is None
+        if not is_past(draft.source_id)
     }
     if not lines:
         return dict(drafts)
@@ -94,7 +96,11 @@ async def resume_copies(context: WriteContext, drafts: Mapping[int, Draft]) -> s
         return set()
     positions = {line.copy_id(*owner): at for at, (line, owner) in lines.items()}
     rows = await context.db.read(memories.by_ids, [*positions])
-    ended = {positions[row.id]: row.id for row in rows if row.superseded_by is not None}
+    ended = {
+        positions[row.id]: row.id
+        for row in rows
+        if row.superseded_by is not None and not is_past(row.source_id)
+    }
 
     async def resume(tx: Tx) -> set[int]:
         await tombstones.lock_shared(tx)

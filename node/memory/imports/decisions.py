@@ -21,6 +21,7 @@ from msgspec import structs
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
 from node.memory.imports.earlier_imports import Earlier, find_earlier, is_unchanged, to_rename
+from node.memory.imports.reworded import kept_visibility, to_set_aside, with_date
 from node.memory.writing import late_writes
 from node.memory.writing.drafts import Draft, digest_parts
 from node.memory.writing.writer import Outcome, RememberResult
@@ -29,7 +30,7 @@ from storage.model import AgentId, Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erased_imports
 from storage.rows.deletion.erased_imports import MarkedText
-from storage.rows.memory import imported, new_memories
+from storage.rows.memory import imported, memories, new_memories
 from storage.rows.memory.imported import Hidden, Imported
 from storage.text.resemblance import Batch, Marks, Passage, marks_of
 
@@ -52,6 +53,7 @@ class ImportPlan:
     withheld: frozenset[int]  # not to store, since their memories were removed or are restricted
     inherited: Mapping[int, Visibility]  # to store as private or archived
     erased: frozenset[int]  # lines of an export, whose memories were erased
+    set_aside: Mapping[int, Imported]  # not to overwrite, so they must give up their source ids
 
     async def outcomes(
         self, store: Callable[[list[Draft]], Awaitable[list[Outcome]]]
@@ -83,16 +85,42 @@ async def plan_import(
     for owner, own in owners.items():
         if changed := [at for at in own if not is_unchanged(own[at], rows.get(at))]:
             decided |= await _Comparison(context, owner, own, rows, changed).decisions()
+    for at, decision in (await _of_successors(context, drafts)).items():
+        decided[at] = max(decision, decided.get(at, decision), key=_STRICTNESS.index)
     withheld = frozenset(at for at, visibility in decided.items() if visibility is None)
     inherited = {at: visibility for at, visibility in decided.items() if visibility is not None}
     erased = await _erased_lines(context, drafts)
     left_out = withheld | erased
     planned = {at: draft for at, draft in enumerate(drafts) if at not in left_out}
-    for at in inherited.keys() - rows.keys():
-        given = drafts[at]
-        planned[at] = replace(given, visibility=inherited[at], source_visibility=given.visibility)
+    planned = {at: with_date(draft, rows.get(at)) for at, draft in planned.items()}
+    set_aside = to_set_aside(planned, rows)
+    rows = {at: row for at, row in rows.items() if at not in set_aside}
+    kept = {at: x for at, row in set_aside.items() if (x := kept_visibility(drafts[at], row))}
+    for at, visibility in (kept | inherited).items():
+        if at not in rows:
+            given = planned[at]
+            planned[at] = replace(given, visibility=visibility, source_visibility=given.visibility)
     renamed = to_rename(context, drafts, rows, inherited)
-    return ImportPlan(planned, renamed, withheld, inherited, erased)
+    return ImportPlan(planned, renamed, withheld, inherited, erased, set_aside)
+
+
+async def _of_successors(
+    context: WriteContext, drafts: Sequence[Draft]
+) -> dict[int, Visibility | None]:
+    """An earlier wording is at least as hidden as the next one, and stays out without it."""
+    ids = {at: draft.superseded_by for at, draft in enumerate(drafts) if draft.superseded_by}
+    if not ids:
+        return {}
+    rows = await context.db.read(memories.by_ids, [*{*ids.values()}])
+    live = {row.id: row for row in rows if row.deleted_at is None}
+    found: dict[int, Visibility | None] = {}
+    for at, successor_id in ids.items():
+        row = live.get(successor_id)
+        if row is None or (row.agent_id, row.project_id, row.user_id) != drafts[at].owner:
+            found[at] = None
+        elif _STRICTNESS.index(row.visibility) > _STRICTNESS.index(drafts[at].visibility):
+            found[at] = row.visibility
+    return found
 
 
 async def _erased_lines(context: WriteContext, drafts: Sequence[Draft]) -> frozenset[int]:

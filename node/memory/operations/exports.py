@@ -21,7 +21,7 @@ from msgspec import UNSET
 from node.access.tokens import Permission
 from node.api.inputs import AllUsers, Input, Name, User
 from node.api.operation import Call, operation
-from node.api.results import JsonObject, Omittable, Time, encode
+from node.api.results import JsonObject, Omittable, Time, encode, iso_time
 from node.api.route import NDJSON, Reply, Route
 from node.knowledge import exporting
 from node.knowledge.exporting import GraphReader, Leaving, Part
@@ -83,6 +83,7 @@ class ExportLine(RowFields):
     format: int
     epochs: list[int | None]  # of the agent and the project
     superseded_at: Omittable[Time] = UNSET
+    held_from: Omittable[Time] = UNSET  # when its wording came to stand in its place
     dated: Omittable[bool] = UNSET
     source_digest: Omittable[str] = UNSET
     source_visibility: Omittable[str] = UNSET
@@ -354,6 +355,9 @@ def _export_line(services: Services, row: Memory, source: SourceState | None) ->
     line.agent, line.agent_id = info.agent or info.agent_id, id_text(row.agent_id)
     line.project = None if row.project_id is None else id_text(row.project_id)
     line.superseded_at, line.dated = info.superseded_at or UNSET, row.dated or UNSET
+    line.held_from = iso_time(row.held_from) or UNSET
+    if row.superseded_by == row.id:  # it was removed from its file, and must stay superseded
+        line.superseded_by = line.id
     if source is not None:
         line.source_digest, line.source_visibility = source.digest.hex(), source.visibility.value
     line.corrects = [*map(id_text, row.corrects)] or UNSET

@@ -36,11 +36,13 @@ from node.api.route import MAX_IMPORT, NDJSON, Route
 from node.embed.choose import tokens_read
 from node.knowledge import imported_lines
 from node.knowledge.remember_facts import check_hints
+from node.memory.context import WriteContext
 from node.memory.forget import forget
 from node.memory.imports.decisions import ImportPlan, plan_import
 from node.memory.imports.earlier_imports import Earlier
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.memory.imports.local_times import LocalTime
+from node.memory.imports.placements import Placement, end_copies, place
 from node.memory.modify import rename_sources
 from node.memory.operations.exports import FORMAT, NO_MEMORY
 from node.memory.operations.writes import (
@@ -92,9 +94,10 @@ from storage.rows.deletion import earlier_rows
 from storage.rows.knowledge import related
 from storage.rows.knowledge.related import Related
 from storage.rows.maintenance.cohorts import Labels
-from storage.rows.memory import revisions
+from storage.rows.memory import imported, revisions
 from storage.rows.memory.new_memories import SourceState
 from storage.rows.memory.sessions import SessionKey
+from storage.sections import is_past, past_source_id
 from storage.user_scope import scopes_of_user
 from storage.users import is_user_record
 
@@ -190,6 +193,9 @@ class ImportLine(MemoryInput):
     exported memory whose agent is not `to_agent` is refused without `adopt`; an adopted one
     belongs to the project of its new agent. With `to_user`, a line without a `user_id` belongs to
     that user, and so does a line of `from_user`. A line of any other user is refused.
+
+    A line without an `id` is an earlier wording of a section if its `source_id` begins with `past:`
+    and it has `superseded_at`. Its `superseded_by` is the next wording, if there is one.
     """
 
     format: int | None = None
@@ -216,9 +222,14 @@ class ImportLine(MemoryInput):
     restore: bool = False  # store it although an earlier import of it was forgotten or erased
     # A memory with one of these source ids is updated, whatever its speaker, scope and visibility.
     previous_source_ids: Annotated[list[Label], Field(max_length=8)] | None = None
-    # The next two apply to a line with `previous_source_ids`, which comes from a file.
+    # The next four apply to a line with `previous_source_ids`, which comes from a file.
     file_tags: list[Label] | None = None  # the first of `tags`; removed when the file drops them
     local_time: ImportedLocalTime | None = None
+    worded_at: Timestamp = None  # its `created_at`, if its text is new or has changed
+    keeps_past: bool = (
+        False  # a changed text gets a new memory; end the old one with `place_imported`
+    )
+    held_from: Timestamp = None  # when its wording came to stand in its place
     transcript: TranscriptPlace | None = None
 
 
@@ -236,6 +247,9 @@ def _without_read_only(value: object) -> object:
     line = {name: each for name, each in value.items() if name not in READ_ONLY}
     if value.get("user_id") is None and value.get("format") is None:
         line.pop("version", None)  # it had another form before the first format
+    source_id = line.get("source_id")
+    if line.get("id") is None and isinstance(source_id, str) and is_past(source_id):
+        return line
     if line.get("superseded_by") is None:
         if line.get("corrected_by") is None:
             line.pop("superseded_at", None)
@@ -462,13 +476,66 @@ async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
     context = call.services.writing
     plan = await _plan(call, drafts)
     await rename_sources(context, [one for one in plan.earlier.values() if not one.changes_user])
+    await _place_each(context, drafts, _set_aside(plan))
+    await end_copies(context, [*plan.drafts.values()])
     outcomes = await plan.outcomes(partial(imported_lines.store_memories, context))
+    await _place_each(context, drafts, _corrected_ends(context, plan, outcomes))
+    await _count_from_now(call, drafts, outcomes)
     if any(each.exported for each in drafts):
         await replacement.adopt(context)
     for at, each in plan.earlier.items():
         if each.changes_user and isinstance(outcomes[at], RememberResult):
             await _finish_move(call, each)
     return outcomes
+
+
+def _set_aside(plan: ImportPlan) -> dict[int, Placement]:
+    return {
+        at: Placement(row.id, past_source_id(row.key.source_id or "", row.id.hex()))
+        for at, row in plan.set_aside.items()
+    }
+
+
+def _corrected_ends(
+    context: WriteContext, plan: ImportPlan, outcomes: Sequence[Outcome]
+) -> dict[int, Placement]:
+    """With `keeps_past`, the caller ends a memory itself, since it knows the wordings between."""
+    return {
+        at: Placement(row.id, superseded_at=context.now(), superseded_by=done.memory.id)
+        for at, row in plan.set_aside.items()
+        if not plan.drafts[at].keeps_past and isinstance(done := outcomes[at], RememberResult)
+    }
+
+
+async def _place_each(
+    context: WriteContext, drafts: Sequence[Draft], placements: Mapping[int, Placement]
+) -> None:
+    for owner in {drafts[at].owner for at in placements}:
+        own = [each for at, each in placements.items() if drafts[at].owner == owner]
+        await place(context, owner, own, actor=drafts[0].actor)
+
+
+async def _count_from_now(
+    call: Call, drafts: Sequence[Draft], outcomes: list[Outcome], *, is_dry_run: bool = False
+) -> None:
+    """Keep a retention rule from deleting a section at once, only because its wording is old."""
+    dated = {
+        at: done
+        for at, done in enumerate(outcomes)
+        if drafts[at].worded_at is not None and isinstance(done, RememberResult)
+        if not done.deduped or "created_at" in done.merged
+    }
+    policy = call.services.workers.retention.rules.policy() if dated else None
+    ruled = {at: x for at, x in dated.items() if policy and policy.rule_for(Labels.of(x.memory))}
+    if not ruled:
+        return
+    now = call.services.index.now()
+    if not is_dry_run:
+        await call.services.db.transact(
+            imported.restate, [x.memory.id for x in ruled.values()], now
+        )
+    for at, done in ruled.items():
+        outcomes[at] = structs.replace(done, memory=replace(done.memory, restated_at=now))
 
 
 async def _finish_move(call: Call, moved: Earlier) -> None:
@@ -484,7 +551,11 @@ async def _finish_move(call: Call, moved: Earlier) -> None:
 async def _check(call: Call, usages: Usages, drafts: list[Draft]) -> list[Outcome]:
     plan = await _plan(call, drafts)
     plan.drafts.update({at: each.as_stored() for at, each in plan.earlier.items()})
-    return await plan.outcomes(partial(check_drafts, call.services.writing, usages=usages))
+    for at, placement in _set_aside(plan).items():  # the draft will not find its memory
+        plan.drafts[at] = replace(plan.drafts[at], source_id=placement.source_id)
+    outcomes = await plan.outcomes(partial(check_drafts, call.services.writing, usages=usages))
+    await _count_from_now(call, drafts, outcomes, is_dry_run=True)
+    return outcomes
 
 
 async def _check_transcript(call: Call, usages: Usages, transcript: Transcript) -> list[Outcome]:
@@ -739,10 +810,16 @@ def _draft(call: Call, line: ImportLine) -> Draft:
     user_id = line.to_user or line.user_id
     general = line.general or line.id is not None  # an export says whose each memory is
     target = replace(line, agent_id=agent_id, project=project, user_id=user_id, general=general)
-    draft = make_draft(call, target)
+    draft = replace(make_draft(call, target), held_from=line.held_from)
     if line.id is None:
+        if line.superseded_by is not None and line.superseded_at is None:
+            raise InvalidInput("superseded_by needs superseded_at")
         return replace(
             draft,
+            worded_at=line.worded_at,
+            keeps_past=line.keeps_past,
+            superseded_at=line.superseded_at if is_past(line.source_id) else None,
+            superseded_by=line.superseded_by,
             previous_source_ids=tuple(line.previous_source_ids or ()),
             file_tags=tuple(line.file_tags or ()),
             local_time=_local_time(line.local_time) if line.local_time else None,

@@ -22,7 +22,15 @@ from node.memory.context import WriteContext
 from node.memory.imports.exported_memory import ExportedMemory
 from node.memory.imports.local_times import LocalTime
 from node.validation import not_allowed
-from storage.content import FIELD_DIGEST, field_digest, NormalContent, check_name, check_text, normal_label, normalize
+from storage.content import (
+    FIELD_DIGEST,
+    NormalContent,
+    check_name,
+    check_text,
+    field_digest,
+    normal_label,
+    normalize,
+)
 from storage.errors import ContentSuppressed, InvalidInput
 from storage.identity.records import MAX_LABEL_BYTES, MAX_TAGS
 from storage.items.values import ITEM, item_content
@@ -103,6 +111,15 @@ class Draft:
     """Time to live from the commit, instead of `expires_at`."""
     created_at: datetime | None = None
     """When it became true; the time of the commit when None."""
+    held_from: datetime | None = None
+    worded_at: datetime | None = None
+    """When its file got this text; it dates a memory only if that does not have the text yet."""
+    keeps_past: bool = False
+    """Whether a new text from a file gets a new memory, instead of overwriting the old one."""
+    superseded_at: datetime | None = None
+    """Set for an earlier wording of a section, which is superseded from the start."""
+    superseded_by: MemoryId | None = None
+    """The next wording of such a section; None if it was removed."""
     replaces: tuple[MemoryId, ...] = ()
     """Memories that it supersedes: the agent's own, or colleagues' in its project."""
     abandons: bool = False
@@ -139,6 +156,11 @@ class Draft:
     content_digest: bytes | None = None
     """What stands for `content` in the source digest, if not its own digest; see `Wordings`."""
 
+    @property
+    def owner(self) -> tuple[AgentId, ProjectId | None, UserId | None]:
+        """Its agent, project and user."""
+        return self.agent_id, self.project_id, self.user_id
+
 
 @dataclass(frozen=True, slots=True)
 class PreparedDraft:
@@ -161,7 +183,7 @@ class PreparedDraft:
     @property
     def owner(self) -> tuple[AgentId, ProjectId | None, UserId | None]:
         """`scope` with the user."""
-        return *self.scope, self.draft.user_id
+        return self.draft.owner
 
     @property
     def request_digest(self) -> bytes | None:
@@ -312,7 +334,15 @@ def new_memory(
     draft = prepared.draft
     content = prepared.content
     exported = draft.exported
-    successor = None if exported is None else exported.successor_id(*prepared.owner)
+    if exported is None:
+        memory_id = make_memory_id(draft.agent_id, context.node.random_bytes(8))
+        superseded_at = draft.superseded_at
+        successor = None if superseded_at is None else draft.superseded_by or memory_id
+    else:
+        memory_id = exported.copy_id(*prepared.owner)
+        superseded_at = exported.superseded_at
+        successor = exported.successor_id(*prepared.owner)
+    created_at = draft.created_at or now
     is_announced = (
         draft.project_id is not None
         and draft.visibility is Visibility.GLOBAL
@@ -320,9 +350,7 @@ def new_memory(
     )
     stamp = context.node.clock.now()
     return Memory(
-        id=make_memory_id(draft.agent_id, context.node.random_bytes(8))
-        if draft.exported is None
-        else draft.exported.copy_id(*prepared.owner),
+        id=memory_id,
         kind=MemoryKind.CELL,  # an ordinary memory, not a summary
         agent_id=draft.agent_id,
         project_id=draft.project_id,
@@ -349,10 +377,11 @@ def new_memory(
         stated_as=draft.stated_as,
         expires_at=draft.expires_at if draft.ttl is None else now + draft.ttl,
         announced_at=now if is_announced else None,  # when it was first offered to peers
-        created_at=draft.created_at or now,
+        created_at=created_at,
+        held_from=held_after(created_at, draft.held_from),
         dated=draft.created_at is not None and (exported is None or exported.dated),
         superseded_by=successor,
-        superseded_at=None if exported is None else exported.superseded_at,
+        superseded_at=superseded_at,
         corrects=() if exported is None else exported.corrects_of_copy(prepared.owner),
         updated_at=now,
         updated_by=draft.actor,
@@ -362,6 +391,11 @@ def new_memory(
         hlc=stamp,  # hybrid logical clock
         first_hlc=stamp,
     )
+
+
+def held_after(created_at: datetime, held_from: datetime | None) -> datetime | None:
+    """`held_from` as it is stored: only if it is later than `created_at`."""
+    return held_from if held_from is not None and held_from > created_at else None
 
 
 def as_stored(vectors: NDArray[np.float32]) -> NDArray[np.float32]:
@@ -389,8 +423,9 @@ def checked_draft(context: IndexContext, draft: Draft) -> Draft:
             raise InvalidInput(f"{name} must include a time zone")
     if draft.expires_at is not None and draft.expires_at <= now:
         raise InvalidInput("expires_at is in the past")
-    if draft.created_at is not None and draft.created_at > now + MAX_AHEAD:
-        raise InvalidInput("created_at is more than 24 hours in the future")
+    for name in ("created_at", "held_from", "superseded_at"):
+        if (moment := getattr(draft, name)) is not None and moment > now + MAX_AHEAD:
+            raise InvalidInput(f"{name} is more than 24 hours in the future")
     if (draft.source_visibility or draft.visibility) is Visibility.ARCHIVED and not draft.exported:
         raise not_allowed("visibility", "global or private", draft.visibility.value)
     if draft.position is not None and not 0 <= draft.position <= LAST_POSITION:

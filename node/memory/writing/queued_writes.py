@@ -13,8 +13,8 @@ from typing import Final
 
 from node.memory.context import WriteContext
 from node.memory.writing.drafts import Draft, checked_draft
-from storage.content import field_digest
 from node.memory.writing.late_writes import marks_of
+from storage.content import field_digest
 from storage.conversations import TURN
 from storage.errors import Tombstoned
 from storage.filters import Filters, passes

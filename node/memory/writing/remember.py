@@ -514,6 +514,7 @@ async def _to_merge(
         draft = drafts[position].draft
         memory = found.memory
         is_repeat = draft.idempotency_key and draft.idempotency_key == memory.idempotency_key
+        is_repeat = is_repeat or draft.superseded_at is not None  # the past does not change
         if not is_repeat and (draft.exported is None or not draft.exported.is_same(memory)):
             equal[position] = memory
     ids = [memory.id for at, memory in equal.items() if drafts[at].source_digest is not None]

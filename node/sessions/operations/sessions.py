@@ -39,7 +39,6 @@ from node.api.results import Count, Omittable, Result, Time, UsedLimit
 from node.api.route import MAX_IMPORT, Route
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.memory.operations.writes import MemoryInput, Message, make_draft, turns_of
-from storage.content import FIELD_DIGEST
 from node.memory.writing.late_writes import marks_of
 from node.memory.writing.scrubbing import Said, Scrubbed, place_of
 from node.sessions import new_turns
@@ -47,6 +46,7 @@ from node.sessions.operations.cursors import SessionCursor, write_cursor
 from node.sessions.store import session_key
 from node.sessions.summaries import Summary, summaries
 from node.sessions.wordings import storable_turns
+from storage.content import FIELD_DIGEST
 from storage.errors import InvalidInput
 from storage.model import LAST_POSITION, Memory, MemoryId, Viewer, id_text, iso_time
 from storage.postgres.pool import Tx

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Sequence
 from datetime import datetime
 from typing import Final
 
 import msgspec
 
-from storage.model import AgentId, MemoryId, ProjectId, Visibility
+from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.sections import may_have_past
 
 SQL = load("imported")
 PAGE: Final = 1_000
@@ -37,6 +39,25 @@ class Imported(msgspec.Struct, frozen=True):
     visibility: Visibility
     content: str
     source_digest: bytes | None
+    is_corrected: bool  # by a colleague
+
+
+class Listed(msgspec.Struct, frozen=True):
+    """What a sync compares of a memory; `section` is that field of its metadata."""
+
+    id: MemoryId
+    source_id: str
+    source_type: str | None
+    content: str
+    source_digest: bytes | None
+    type: str
+    visibility: str
+    source_visibility: str
+    section: str | None
+    sequence: str | None
+    position: int | None
+    created_at: datetime
+    held_from: datetime | None
 
 
 class Hidden(msgspec.Struct, frozen=True):
@@ -72,9 +93,53 @@ async def by_source_ids(tx: Tx, agent_id: AgentId, source_ids: Collection[str]) 
             Visibility(row["visibility"]),
             row["content"],
             row["source_digest"],
+            row["corrected"],
         )
         for row in rows
     ]
+
+
+async def listed(
+    tx: Tx,
+    owner: tuple[AgentId, ProjectId | None, str | None],
+    containing: Sequence[str],
+    after: bytes,
+    now: datetime,
+    *,
+    with_past: bool,
+) -> list[Listed]:
+    """Up to PAGE memories whose source id has one of the texts, or any if there is no text."""
+    agent_id, project_id, user_id = owner
+    escaped = (re.sub(r"[%_\\]", r"\\\g<0>", each) for each in containing or [""])
+    rows = await tx.fetch(
+        SQL.listed,
+        agent_id=agent_id,
+        project_id=project_id,
+        user_id=user_id,
+        patterns=[f"%{each}%" for each in escaped],
+        after=after,
+        now=now,
+        with_past=with_past,
+        limit=PAGE,
+    )
+    return [Listed(**row) for row in rows]
+
+
+async def earlier_wordings(tx: Tx, rows: Sequence[Memory]) -> list[MemoryId]:
+    """The earlier wordings of sections, deleted ones too; some may be among `rows`."""
+    ids = [row.id for row in rows if may_have_past(row)]
+    return [row["id"] for row in await tx.fetch(SQL.earlier_wordings, ids=ids)] if ids else []
+
+
+async def wordings_deleted_with(tx: Tx, rows: Sequence[Memory]) -> list[MemoryId]:
+    """The wordings directly before `rows` that were deleted only because those were."""
+    ids = [row.id for row in rows if may_have_past(row)]
+    return [row["id"] for row in await tx.fetch(SQL.wordings_deleted_with, ids=ids)] if ids else []
+
+
+async def restate(tx: Tx, ids: Sequence[MemoryId], now: datetime) -> None:
+    """Let retention rules count from `now`, however old the dates of these memories are."""
+    await tx.execute(SQL.restate, ids=list(ids), now=now)
 
 
 async def with_hex_keys(tx: Tx, starts: Collection[str]) -> set[str]:

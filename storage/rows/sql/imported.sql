@@ -4,7 +4,7 @@
 -- The live rows of an agent that have one of the source ids, oldest first.
 SELECT m.id, m.project_id, m.user_id, m.source_id, m.source_type, m.who, m.scope_label,
        coalesce(m.source_visibility, m.visibility) AS source_visibility, m.visibility,
-       m.metadata::jsonb ->> 'user_id' AS named_user, m.source_digest,
+       m.metadata::jsonb ->> 'user_id' AS named_user, m.source_digest, m.corrected,
        coalesce(m.original, m.content) AS content
 FROM memories m
 WHERE m.source_id = ANY (:source_ids::text[]) AND m.agent_id = :agent_id AND m.deleted_at IS NULL
@@ -61,3 +61,41 @@ WHERE id = (SELECT max(h.id) FROM memory_history h WHERE h.memory_id = :id);
 SELECT id, marks FROM memory_history
 WHERE agent_id = :agent_id AND marks IS NOT NULL AND id > :after AND user_id IS NOT DISTINCT FROM :user_id::text
 ORDER BY id LIMIT :limit;
+
+-- name: listed
+-- An owner's live memories with a source id, after an id. A row that is only set aside is no earlier wording yet.
+SELECT m.id, m.source_id, m.source_type, coalesce(m.original, m.content) AS content, m.source_digest, m.type,
+       m.visibility, coalesce(m.source_visibility, m.visibility) AS source_visibility,
+       m.metadata::jsonb ->> 'section' AS section, m.sequence, m.position, m.created_at, m.held_from
+FROM memories m
+WHERE m.agent_id = :agent_id AND m.id::bytea > :after::bytea AND m.source_id LIKE ANY (:patterns::text[])
+  AND m.project_id IS NOT DISTINCT FROM :project_id::bytea AND m.user_id IS NOT DISTINCT FROM :user_id::text
+  AND m.kind = 'cell' AND m.source_type IS DISTINCT FROM 'store-item'
+  AND m.deleted_at IS NULL AND m.visibility <> 'archived' AND (m.expires_at IS NULL OR m.expires_at > :now)
+  AND (:with_past::boolean OR m.source_id NOT LIKE 'past:%' OR m.superseded_by IS NULL OR m.corrected OR m.replaced)
+  AND EXISTS (SELECT FROM live_rows l WHERE l.id = m.id OFFSET 0)
+ORDER BY m.id LIMIT :limit;
+
+-- name: earlier_wordings
+-- The earlier wordings of sections, also in several steps, without those that are forgotten.
+WITH RECURSIVE chain (id, agent_id) AS (
+    SELECT id::bytea, agent_id::bytea FROM memories WHERE id = ANY ((SELECT :ids::bytea[])::bytea[])
+    UNION
+    SELECT m.id::bytea, m.agent_id::bytea FROM chain c CROSS JOIN LATERAL (
+        SELECT id, agent_id, source_id FROM memories WHERE superseded_by = c.id AND superseded_by IS NOT NULL OFFSET 0) m
+    WHERE m.agent_id = c.agent_id AND m.source_id LIKE 'past:%'
+), followed AS (
+    SELECT m.id::bytea AS id FROM chain c JOIN memories m ON m.id = c.id
+    WHERE m.source_id LIKE 'past:%' AND m.superseded_by <> m.id AND m.superseded_by::bytea IN (SELECT id FROM chain)
+)
+SELECT id FROM followed f WHERE NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = f.id OFFSET 0) ORDER BY id;
+
+-- name: wordings_deleted_with
+-- The earlier wordings that came directly before these memories, and were deleted only with them.
+SELECT id FROM memories
+WHERE superseded_by = ANY (:ids::bytea[]) AND superseded_by IS NOT NULL AND source_id LIKE 'past:%'
+  AND deleted_cause = 'source';
+
+-- name: restate
+-- Note that their files say this now, which retention rules count from.
+UPDATE memories SET restated_at = :now WHERE id = ANY (:ids::bytea[]);

@@ -16,7 +16,6 @@ from hypothesis import strategies as st
 
 from node.cli.importing.check import check_import
 from node.cli.importing.checkpoints import START, ImportProgress, ProgressFile, extend_digest
-from node.importing.summary import batches
 from node.cli.main import cli
 from node.cli.node_api import Node
 from node.importing.origins import MAX_LABEL, Origin
@@ -31,6 +30,7 @@ from node.importing.sources import (
     SkippedFile,
     read_items,
 )
+from node.importing.summary import batches
 
 
 def items(source: Path, format_: str | None = None, **extras: Any) -> list[Entry]:

@@ -27,6 +27,7 @@ from mnemesh.client.drafts import (
     KeyLike,
     Labels,
 )
+from mnemesh.client.imported_files import ImportedFiles, Source
 from mnemesh.client.recall_filters import FiltersLike
 from mnemesh.client.results import (
     Answer,
@@ -696,5 +697,37 @@ class BlockingCalls(ABC):
         return self._call(
             lambda client: client.end_session(
                 session, user_id=user_id, summary=summary, scrub=scrub
+            )
+        )
+
+    def import_files(
+        self,
+        sources: Source | Iterable[Source],
+        *,
+        sync: bool = False,
+        history: bool = False,
+        delete_missing: bool = False,
+        type: str | None = None,
+        tags: Iterable[str] = (),
+        user_id: str | None = None,
+        general: bool = False,
+    ) -> ImportedFiles:
+        """Import files and folders as `mnemesh import` does; needs the full package of mnemesh.
+
+        `sync`: also delete the memories of removed files and sections.
+        `history`: keep changed and removed sections as superseded memories instead. In a git
+        repository, also store the earlier wordings and the commit messages of its log.
+        `delete_missing`: do either also for an empty file or folder.
+        """
+        return self._call(
+            lambda client: client.import_files(
+                sources,
+                sync=sync,
+                history=history,
+                delete_missing=delete_missing,
+                type=type,
+                tags=tags,
+                user_id=user_id,
+                general=general,
             )
         )

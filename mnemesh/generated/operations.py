@@ -3001,6 +3001,35 @@ class Operations:
         )
 
     @api_method
+    def list_imported(
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        containing: Sequence[str] | None = None,
+        past: bool | None = None,
+        after: str | None = None,
+    ) -> types.ImportedPage:
+        """List the memories with a source id of one agent and user, to compare them with the files.
+
+        Whose memories are listed, and which.
+
+        HTTP: `POST /api/memory/import/list`. Access: recall.
+        """
+        return self._invoke(
+            "list_imported",
+            mnemesh.types.ImportedPage,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "containing": containing,
+                "past": past,
+                "after": after,
+            },
+            is_read=False,
+        )
+
+    @api_method
     def list_links(
         self,
         entity: str,
@@ -3554,6 +3583,29 @@ class Operations:
                 "elsewhere": elsewhere,
                 "repeats": repeats,
             },
+            is_read=False,
+        )
+
+    @api_method
+    def place_imported(
+        self,
+        memories: Sequence[types.PlacedMemory],
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        scrub: bool | None = None,
+    ) -> types.Count:
+        """Move the memories of imported sections, or make them earlier wordings; returns how many.
+
+        Memories that change together, so that they can exchange their source ids.
+
+        Defaults: `scrub=True`.
+        HTTP: `POST /api/memory/import/place`. Access: modify.
+        """
+        return self._invoke(
+            "place_imported",
+            mnemesh.types.Count,
+            {"memories": memories, "agent_id": agent_id, "user_id": user_id, "scrub": scrub},
             is_read=False,
         )
 

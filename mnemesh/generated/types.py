@@ -1128,6 +1128,7 @@ class ExportLine(Record, frozen=True, kw_only=True):
     format: int
     epochs: list[int | None]
     superseded_at: datetime | None = None
+    held_from: datetime | None = None
     dated: bool | None = None
     source_digest: str | None = None
     source_visibility: str | None = None
@@ -1551,6 +1552,9 @@ class ImportLine(TypedDict, total=False):
     exported memory whose agent is not `to_agent` is refused without `adopt`; an adopted one belongs
     to the project of its new agent. With `to_user`, a line without a `user_id` belongs to that
     user, and so does a line of `from_user`. A line of any other user is refused.
+
+    A line without an `id` is an earlier wording of a section if its `source_id` begins with `past:`
+    and it has `superseded_at`. Its `superseded_by` is the next wording, if there is one.
     """
 
     content: Required[str]
@@ -1602,6 +1606,9 @@ class ImportLine(TypedDict, total=False):
     previous_source_ids: Sequence[str]
     file_tags: Sequence[str]
     local_time: ImportedLocalTime
+    worded_at: datetime | date | str
+    keeps_past: bool
+    held_from: datetime | date | str
     transcript: TranscriptPlace
 
 
@@ -1641,6 +1648,13 @@ class ImportedLocalTime(TypedDict, total=False):
     earlier_keys: Sequence[str]
 
 
+class ImportedPage(Record, frozen=True, kw_only=True):
+    """Memories in the order of their ids; `next` is null on the last page."""
+
+    memories: list[ImportedText]
+    next: str | None
+
+
 class ImportedSession(TypedDict, total=False):
     """The `session` of an exported line."""
 
@@ -1648,6 +1662,24 @@ class ImportedSession(TypedDict, total=False):
     started_at: datetime | date | str
     active_at: datetime | date | str
     ended_at: datetime | date | str
+
+
+class ImportedText(Record, frozen=True, kw_only=True):
+    """A memory with a source id. `content_digest` stands for the text that its source last gave."""
+
+    id: str
+    source_id: str
+    source_type: str | None
+    content: str
+    content_digest: str | None
+    type: str
+    visibility: str
+    source_visibility: str
+    section: str | None
+    sequence: str | None
+    position: int | None
+    created_at: datetime
+    held_from: datetime | None
 
 
 class InclusionPath(Record, frozen=True, kw_only=True):
@@ -2547,6 +2579,18 @@ class PipelineState(Record, frozen=True, kw_only=True):
     jobs: JobCounts
     dead: list[FailedJob]
     language_model: LanguageModelState | None
+
+
+class PlacedMemory(TypedDict, total=False):
+    """New values for an imported memory. With `superseded_at` it ends for good."""
+
+    id: Required[str]
+    source_id: str
+    position: int
+    created_at: datetime | date | str
+    held_from: datetime | date | str
+    superseded_at: datetime | date | str
+    superseded_by: str
 
 
 class PlacedRestriction(Record, frozen=True, kw_only=True):

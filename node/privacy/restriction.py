@@ -34,8 +34,9 @@ async def restrict(
 ) -> list[MemoryId]:
     """Restrict up to 500 memories, their earlier wordings and the claims derived from them.
 
-    Idempotent. Returns those of this node's agents that were not restricted before; peers delete their copies
+    Returns those of this node's agents that were not restricted before; peers delete their copies
     of them. Copies of other nodes' memories are hidden here, since their home may be down.
+    Idempotent.
     """
 
     async def work(tx: Tx) -> list[MemoryId]:

@@ -21,7 +21,7 @@ from msgspec import UNSET
 from node.access.tokens import Permission
 from node.api.inputs import AllUsers, Input, Name, User
 from node.api.operation import Call, operation
-from node.api.results import JsonObject, Omittable, Time, encode, iso_time
+from node.api.results import JsonObject, Omittable, Time, encode
 from node.api.route import NDJSON, Reply, Route
 from node.knowledge import exporting
 from node.knowledge.exporting import GraphReader, Leaving, Part
@@ -41,6 +41,7 @@ from storage.model import (
     MemoryKind,
     Visibility,
     id_text,
+    iso_time,
     make_memory_id,
     may_own,
     version_text,

@@ -10,13 +10,13 @@ from pydantic import Field
 from node.access.tokens import Permission
 from node.api.inputs import Id, Input, Label, Name, Position, Timestamp, User
 from node.api.operation import Call, operation
-from node.api.results import Count, Result, Time, iso_time
+from node.api.results import Count, Result, Time
 from node.api.route import MAX_IMPORT, Route
 from node.memory.imports.placements import Placement, place
 from node.memory.writing.drafts import MAX_LABEL, digest_parts
 from storage.content import check_text
 from storage.errors import InvalidInput
-from storage.model import MAX_AHEAD, id_text
+from storage.model import MAX_AHEAD, id_text, iso_time
 from storage.rows.memory import imported
 from storage.rows.memory.imported import Listed
 

@@ -816,7 +816,8 @@ def _draft(call: Call, line: ImportLine) -> Draft:
             raise InvalidInput("superseded_by needs superseded_at")
         return replace(
             draft,
-            worded_at=line.worded_at,
+            # The clock of the machine with the files may be ahead.
+            worded_at=line.worded_at and min(line.worded_at, call.services.index.now()),
             keeps_past=line.keeps_past,
             superseded_at=line.superseded_at if is_past(line.source_id) else None,
             superseded_by=line.superseded_by,

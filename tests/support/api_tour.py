@@ -149,6 +149,11 @@ async def _transfer(ask: Tour) -> None:
     lines = [json.loads(exported.splitlines()[0]), {"content": "Coffee is black"}, {}]
     await ask("POST /api/memory/import/check", lines=lines)
     await ask("POST /api/memory/import", raw="\n".join(map(json.dumps, lines)))
+    section = {"content": "The gate closes at ten", "source_id": "harbour.md#Gate"}
+    await ask("POST /api/memory/import", raw=json.dumps(section))
+    listed = await ask("POST /api/memory/import/list", containing=["#Gate"])
+    moved = {"id": listed["memories"][0]["id"], "source_id": "port.md#Gate"}
+    await ask("POST /api/memory/import/place", memories=[moved])
 
 
 async def _sessions(ask: Tour) -> None:

@@ -54,13 +54,18 @@ class ImportPlan:
     inherited: Mapping[int, Visibility]  # to store as private or archived
     erased: frozenset[int]  # lines of an export, whose memories were erased
     set_aside: Mapping[int, Imported]  # not to overwrite, so they must give up their source ids
+    in_place: Mapping[int, Imported]  # the memories that have their drafts' identities already
 
     async def outcomes(
-        self, store: Callable[[list[Draft]], Awaitable[list[Outcome]]]
+        self, store: Callable[[list[Draft]], Awaitable[list[Outcome]]], known: Mapping[int, Outcome]
     ) -> list[Outcome]:
-        """The outcome of each draft. `merged` names `visibility` if that was inherited."""
-        stored = await store([*self.drafts.values()]) if self.drafts else []
-        found = dict(zip(self.drafts, stored, strict=True))
+        """The outcome of each draft; `store` gives those that are not `known`.
+
+        `merged` names `visibility` if that was inherited.
+        """
+        others = {at: draft for at, draft in self.drafts.items() if at not in known}
+        stored = await store([*others.values()]) if others else []
+        found = {**known, **dict(zip(others, stored, strict=True))}
         for at in self.withheld:
             found[at] = Withheld("its memory was forgotten, erased or restricted")
         for at in self.erased:
@@ -101,7 +106,8 @@ async def plan_import(
             given = planned[at]
             planned[at] = replace(given, visibility=visibility, source_visibility=given.visibility)
     renamed = to_rename(context, drafts, rows, inherited)
-    return ImportPlan(planned, renamed, withheld, inherited, erased, set_aside)
+    in_place = {at: row for at, row in rows.items() if at not in renamed}
+    return ImportPlan(planned, renamed, withheld, inherited, erased, set_aside, in_place)
 
 
 async def _of_successors(

@@ -43,6 +43,7 @@ from node.memory.imports.earlier_imports import Earlier
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.memory.imports.local_times import LocalTime
 from node.memory.imports.placements import Placement, end_copies, place
+from node.memory.imports.unchanged import unchanged_sections
 from node.memory.modify import rename_sources
 from node.memory.operations.exports import FORMAT, NO_MEMORY
 from node.memory.operations.writes import (
@@ -478,7 +479,8 @@ async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
     await rename_sources(context, [one for one in plan.earlier.values() if not one.changes_user])
     await _place_each(context, drafts, _set_aside(plan))
     await end_copies(context, [*plan.drafts.values()])
-    outcomes = await plan.outcomes(partial(imported_lines.store_memories, context))
+    known = await unchanged_sections(context, plan.drafts, plan.in_place)
+    outcomes = await plan.outcomes(partial(imported_lines.store_memories, context), known)
     await _place_each(context, drafts, _corrected_ends(context, plan, outcomes))
     await _count_from_now(call, drafts, outcomes)
     if any(each.exported for each in drafts):
@@ -553,7 +555,9 @@ async def _check(call: Call, usages: Usages, drafts: list[Draft]) -> list[Outcom
     plan.drafts.update({at: each.as_stored() for at, each in plan.earlier.items()})
     for at, placement in _set_aside(plan).items():  # the draft will not find its memory
         plan.drafts[at] = replace(plan.drafts[at], source_id=placement.source_id)
-    outcomes = await plan.outcomes(partial(check_drafts, call.services.writing, usages=usages))
+    context = call.services.writing
+    known = await unchanged_sections(context, plan.drafts, plan.in_place)
+    outcomes = await plan.outcomes(partial(check_drafts, context, usages=usages), known)
     await _count_from_now(call, drafts, outcomes, is_dry_run=True)
     return outcomes
 

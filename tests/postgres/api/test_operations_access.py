@@ -51,6 +51,8 @@ JUDGED: Final = """
 remember              yes   403     yes      403      yes   yes     403    401     401     401
 remember_batch        yes   403     yes      403      yes   yes     403    401     401     401
 import_memories       yes   403     yes      403      yes   yes     403    401     401     401
+list_imported         yes   403     yes      yes      yes   yes     403    401     401     401
+place_imported        yes   403     yes      403      yes   yes     403    401     401     401
 check_import          yes   403     yes      403      yes   yes     403    401     401     401
 context               yes   403     yes      yes      yes   yes     403    401     401     401
 profile               yes   403     yes      yes      yes   yes     403    401     401     401

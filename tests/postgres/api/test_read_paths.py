@@ -302,6 +302,7 @@ TELLING_NOTHING: Final = {
     "POST /api/ledger/check", "POST /api/ledger/settle", "GET /api/erasures/{id}/log",
     "POST /api/erasures/{id}/opening",
     "POST /api/erasures/{id}/physical", "POST /api/memory/import/check",
+    "POST /api/memory/import/place",
     "GET /api/identity", "GET /api/pipeline", "POST /api/pipeline/retry",
     "GET /api/telemetry/usage", "GET /api/telemetry/latency", "GET /api/telemetry/errors",
 }  # fmt: skip
@@ -314,9 +315,10 @@ TELLING_THE_WRITER: Final = {
 TELLING_ITS_AGENT: Final = {
     "GET /api/pipeline/decisions", "POST /api/pipeline/decisions/{id}",
     "GET /api/embeddings/projection", "GET /api/telemetry/memory-search",
+    "POST /api/memory/import/list",
 }  # fmt: skip
 """Those that answer for one agent, with tests of their own: `test_pipeline.py`,
-`test_memory_map.py` and `test_telemetry.py`."""
+`test_memory_map.py`, `test_telemetry.py` and `test_import_history.py`."""
 TELLING_ITEMS: Final = {
     f"{route.method} {route.path}" for route in ALL_ROUTES if "/api/items" in route.path
 }

@@ -100,6 +100,7 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
     "remember_batch": {"memories": [{"content": "x"}]},
     "import_memories": {"content": "x"},
     "check_import": {"content": "x"},
+    "place_imported": {"memories": []},
     "modify": {"id": "0" * 32, "pinned": True},
     "settle_decision": {"id": "0" * 32, "replace": False},
     "recover": {"id": "0" * 32},

@@ -19,7 +19,6 @@ from storage.identity.order_records import Terms, Verdict
 from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows.deletion import user_scopes
-from storage.rows.knowledge import derived_memories
 from storage.rows.privacy import data_subjects, holds, orders, personal_texts, restrictions
 from storage.rows.privacy.holds import HoldFacts
 from storage.rows.privacy.orders import Answer, Order
@@ -132,8 +131,8 @@ class OrderEffects:
         if order.header.kind == "hold":  # also those that are absent, since a copy may yet arrive
             await self._hold(order, terms, [each for each in listed if each not in unseen])
             return Effect(Answer(verdict, int(bool(in_sight))))
-        derived = await self._db.read(derived_memories.derived_from, in_sight)
-        await self._db.transact(orders.widen, order.id, (), [*in_sight, *derived])
+        covered = await self._db.read(restriction.covered_by, in_sight)
+        await self._db.transact(orders.widen, order.id, (), covered)
         hidden: list[MemoryId] = []
         at = order.header.placed_at
         for part in batched(in_sight, MAX_IDS, strict=False):

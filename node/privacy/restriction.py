@@ -40,9 +40,7 @@ async def restrict(
     """
 
     async def work(tx: Tx) -> list[MemoryId]:
-        texts = [*ids, *await _earlier_wordings(tx, ids)]
-        derived = await derived_memories.derived_from(tx, texts)
-        rows = await memories.by_ids(tx, sorted({*texts, *derived}), lock=True)
+        rows = await memories.by_ids(tx, await covered_by(tx, ids), lock=True)
         own = [row for row in rows if context.node.keys.has_agent(row.agent_id)]
         live = [row for row in own if row.deleted_at is None]
         await hide_rows(tx, context.node, live, Cause.RESTRICTION, actor=actor, reason=REASON)
@@ -56,6 +54,12 @@ async def restrict(
     return await context.publisher.commit(work)
 
 
+async def covered_by(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
+    """The memories, their earlier wordings, and what was derived from either."""
+    texts = [*ids, *await imported.earlier_wordings(tx, await memories.by_ids(tx, ids))]
+    return sorted({*texts, *await derived_memories.derived_from(tx, texts)})
+
+
 async def lift(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) -> list[MemoryId]:
     """Lift restrictions; returns the memories that are readable and shared again.
 
@@ -64,8 +68,6 @@ async def lift(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) ->
     Idempotent.
     """
     free = {*ids} - await context.db.read(orders.still_restricted, ids)
-    wordings = await context.db.read(_earlier_wordings, [*free])
-    free |= {*wordings} - await context.db.read(orders.still_restricted, wordings)
     derived = await context.db.read(derived_memories.released_with, [*free])
     free |= {*derived} - await context.db.read(orders.still_restricted, derived)
     restored = []
@@ -74,10 +76,6 @@ async def lift(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) ->
         if await context.publisher.commit(_lift, context, memory_id, actor):
             restored.append(memory_id)
     return sorted(restored)
-
-
-async def _earlier_wordings(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
-    return await imported.earlier_wordings(tx, await memories.by_ids(tx, ids))
 
 
 async def _lift(tx: Tx, context: WriteContext, memory_id: MemoryId, actor: str) -> bool:

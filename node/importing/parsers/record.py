@@ -56,7 +56,7 @@ EXPORTED: Final = frozenset(
         *("created_at", "vector", "metadata", *IDENTIFYING, *RESTRICTING),
         *("format", "id", "agent_id", "epochs", "source_digest", "source_visibility"),
         *("dated", "superseded_by", "superseded_at", "version", "session", "hints"),
-        *("former_ids", "corrects", "corrected_by", "related", "related_parts"),
+        *("former_ids", "corrects", "corrected_by", "related", "related_parts", "held_from"),
     }
 )
 """The fields of a line of `mnemesh export`, which are passed to the node unchanged."""

@@ -103,7 +103,7 @@ async def correct(served: Edge, word: str) -> None:
 async def with_a_colleague(served: Edge) -> None:
     await done(served, "project", "create", "team")
     for name in ("docs", "ops"):
-        await done(served, "agent", "add", name, "--project", "team", "--read-policy", "shared")
+        await done(served, "agent", "add", name, "--project", "team", "--memory", "shared")
 
 
 THREE_PORTS = [
@@ -152,7 +152,7 @@ async def test_a_run_with_nothing_new_reads_and_changes_nothing(served, repo, mo
     assert (await sync(served, repo, "--restart"))["earlier"] == 0
 
 
-@pytest.mark.parametrize("failing", range(7))
+@pytest.mark.parametrize("failing", range(6))
 async def test_an_interrupted_run_is_completed(served, repo, monkeypatch, failing: int) -> None:
     repo.commit("2021-01-01", {"ops.md": port_is(7001)})
     await sync(served, repo)

@@ -3008,6 +3008,7 @@ class Operations:
         user_id: str | None = None,
         containing: Sequence[str] | None = None,
         past: bool | None = None,
+        commits: bool | None = None,
         after: str | None = None,
     ) -> types.ImportedPage:
         """List the memories with a source id of one agent and user, to compare them with the files.
@@ -3024,6 +3025,7 @@ class Operations:
                 "user_id": user_id,
                 "containing": containing,
                 "past": past,
+                "commits": commits,
                 "after": after,
             },
             is_read=False,

@@ -59,11 +59,13 @@ class Destination(ABC):
         addressed = [{**line, **self.line_fields} for line in lines]
         return [*self.call("import_memories", {"lines": addressed})["results"]] if addressed else []
 
-    def stored(self, containing: Sequence[str] = (), *, past: bool = False) -> Iterator[StoredText]:
+    def stored(
+        self, containing: Sequence[str] = (), *, past: bool = False, commits: bool = False
+    ) -> Iterator[StoredText]:
         """The memories with a source id: at least those in which that has one of these texts."""
         # The callers check each memory themselves, so the filter only saves time.
         wanted = [*containing] if len(containing) <= MAX_CONTAINED else []
-        fields = {**self.owner, "containing": wanted, "past": past}
+        fields = {**self.owner, "containing": wanted, "past": past, "commits": commits}
         after = None
         while True:
             page = self.call("list_imported", {**fields, "after": after})

@@ -100,10 +100,11 @@ class Documents:
             with suppress(NotAllowed):  # then the node follows `previous_source_ids`
                 self.move()
 
-    def compare(self) -> None:
+    def compare(self, *, with_commits: bool = False) -> None:
         """Find the memory of each present section whose text the node has already."""
         stored = []
-        for memory in self.destination.stored(names_in_source_ids(self.sources)):
+        names = names_in_source_ids(self.sources)
+        for memory in self.destination.stored(names, commits=with_commits):
             if not self._on_disk.has(memory):
                 continue
             name = (memory.sequence or "").rpartition("@")[0]

@@ -12,6 +12,7 @@ import subprocess
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -78,24 +79,14 @@ class Repository:
             return []
         log = self._ask(*_LOG, "HEAD", "--", self._pathspec) or b""
         fields = iter(log.split(b"\0")[:-1])
+        path_of = cache(lambda name: self.folder / os.fsdecode(name))
         commits: list[Commit] = []
         for field in fields:
             if (start := field.lstrip(b"\n")).startswith(b":"):
-                commits[-1].changes.append(self._change(start, fields))
+                commits[-1].changes.append(_change(start, fields, path_of))
             else:
                 commits.append(_commit(start, fields, commits[-1] if commits else None))
         return commits
-
-    def _change(self, summary: bytes, fields: Iterator[bytes]) -> Change:
-        old_mode, mode, old_blob, blob, status = summary.removeprefix(b":").split()
-        old_path = self.folder / os.fsdecode(next(fields))
-        path = self.folder / os.fsdecode(next(fields)) if status.startswith(b"R") else old_path
-        return Change(
-            old_path,
-            old_blob.decode() if old_mode.startswith(_REGULAR_FILE) else None,
-            path,
-            blob.decode() if mode.startswith(_REGULAR_FILE) else None,
-        )
 
     def is_shallow(self) -> bool:
         return self._ask("rev-parse", "--is-shallow-repository") == b"true\n"
@@ -180,6 +171,18 @@ def _commit(name: bytes, fields: Iterator[bytes], parent: Commit | None) -> Comm
         max(written_at, parent.landed_at) if parent else written_at,
         message.decode(errors="replace").strip(),
         [],
+    )
+
+
+def _change(summary: bytes, fields: Iterator[bytes], path_of: Callable[[bytes], Path]) -> Change:
+    old_mode, mode, old_blob, blob, status = summary.removeprefix(b":").split()
+    old_path = path_of(next(fields))
+    path = path_of(next(fields)) if status.startswith(b"R") else old_path
+    return Change(
+        old_path,
+        old_blob.decode() if old_mode.startswith(_REGULAR_FILE) else None,
+        path,
+        blob.decode() if mode.startswith(_REGULAR_FILE) else None,
     )
 
 

@@ -52,7 +52,7 @@ class History:
         self._dated_by_log: set[Wording] = set()  # known sections that get the dates of the log
         self._recorded_until: dict[Wording, datetime] = {}
         self._of_moves = Summary()
-        documents.compare()
+        documents.compare(with_commits=True)
         for source, repository in repositories.items():
             self._read_log(source, repository, restart=restart)
         self._add_stored_wordings()

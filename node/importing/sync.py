@@ -20,7 +20,7 @@ from unicodedata import normalize
 from node.importing.destination import Destination, StoredText
 from node.importing.origins import KEPT_CHARS, LEVEL, Origin, names_in_source_ids, trail_of
 from node.importing.parsers.formats import is_blank
-from storage.sections import COMMIT, without_headings
+from storage.sections import without_headings
 
 BATCH: Final = 500
 """The most ids that the node deletes in one request."""
@@ -56,7 +56,7 @@ class Sync:
         stale = []
         missing = []
         for memory in destination.stored(names_in_source_ids(self._sources)):
-            if memory.id in found or memory.source_type == COMMIT or not self.has(memory):
+            if memory.id in found or not self.has(memory):
                 continue
             if place := self._missing.of(memory):
                 missing.append((memory, place))

@@ -33,6 +33,7 @@ class ListImportedInput(Input):
     # Only those whose source id has one of these texts.
     containing: Annotated[list[Label], Field(max_length=100)] = field(default_factory=list)
     past: bool = False  # also the earlier wordings of sections
+    commits: bool = False  # also the messages of commits
     after: Id | None = None  # the `next` of the preceding page
 
 
@@ -79,6 +80,7 @@ async def list_imported(call: Call, given: ListImportedInput) -> ImportedPage:
         given.after or b"",
         call.services.index.now(),
         with_past=given.past,
+        with_commits=given.commits,
     )
     page = []
     chars = 0

@@ -107,6 +107,7 @@ async def listed(
     now: datetime,
     *,
     with_past: bool,
+    with_commits: bool,
 ) -> list[Listed]:
     """Up to PAGE memories whose source id has one of the texts, or any if there is no text."""
     agent_id, project_id, user_id = owner
@@ -120,6 +121,7 @@ async def listed(
         after=after,
         now=now,
         with_past=with_past,
+        with_commits=with_commits,
         limit=PAGE,
     )
     return [Listed(**row) for row in rows]

@@ -52,6 +52,7 @@ class ImportJob:
             projects=_projects(destination),
             model_tokens=_model_tokens(destination),
             ignored={path for each in repositories.values() for path in each.ignored_files()},
+            skips_links=mode.history,
             documents={},
         )
         self._documents = Documents(sources, extras, self.options, destination)

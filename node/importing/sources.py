@@ -95,6 +95,7 @@ class ReadOptions:
     model_tokens: int | None = None  # how much of a text the node's model reads
     ignored: Collection[Path] = frozenset()  # resolved files and folders that are left out
     only_documents: bool = False
+    skips_links: bool = False  # to files of the same folder, which would get two sets of headings
     documents: dict[tuple[Path, str], tuple[list[Entry], Findings]] | None = None
     """Keeps what was read of each document, so that a further reading parses none again."""
 
@@ -228,10 +229,18 @@ class _Reading:
                 yield SkippedFile(readable(name), "is not a regular file")
             elif not file.resolve().is_relative_to(root):
                 yield ImportFault(readable(name), LINK_OUT)
+            elif self.options.skips_links and file.is_symlink() and self._is_read(file, root):
+                yield SkippedFile(readable(name), "is a link to another file of the folder")
             elif (format_ := _format_of(file, self.options)) is None:
                 yield SkippedFile(readable(name), _why_skipped(file))
             else:
                 yield from self._file(file, name, format_)
+
+    def _is_read(self, link: Path, root: Path) -> bool:
+        """Whether the folder's reading comes to the target of a link by itself."""
+        target = link.resolve()
+        is_hidden = any(part.startswith(".") for part in target.relative_to(root).parts)
+        return not is_hidden and _format_of(target, self.options) is not None
 
     def _file(
         self, path: Path, given_name: str, format_: FileFormat, origin: Origin | None = None

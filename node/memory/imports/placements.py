@@ -7,7 +7,6 @@ An earlier wording is superseded for good. It names its successor, but no succes
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
@@ -127,8 +126,7 @@ async def _place(
         if given.superseded_at is not None:
             unique = past_source_id(old.source_id or "", old.id.hex())
             changes = replace(changes, source=msgspec.structs.replace(key, source_id=unique))
-            with suppress(StateConflict):
-                changed = await change_row(tx, context, old, changes, None, actor)
+            changed = await change_row(tx, context, old, changes, None, actor)
     if given.superseded_at is not None:
         # A wording that was corrected has not been true since then.
         since = min(given.superseded_at, old.superseded_at or given.superseded_at)

@@ -141,12 +141,14 @@ async def test_a_later_run_gives_the_same_past(served: Edge, repo: Repo, first: 
 
 
 async def test_a_run_with_nothing_new_reads_and_changes_nothing(served, repo, monkeypatch) -> None:
+    (repo.folder / "running.md").symlink_to("ops.md")
     await sync(served, with_three_ports(repo))
     before = await stored(served)
     (repo.folder / "ops.md").touch()
     with monkeypatch.context() as patch:
         patch.setattr("node.importing.documents.read_version", None)
         await sync(served, repo)
+    (repo.folder / "running.md").unlink()
     await done(served, "import", str(repo), "--sync", "--yes")
     assert await stored(served) == before
     assert (await sync(served, repo, "--restart"))["earlier"] == 0

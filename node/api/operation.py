@@ -159,7 +159,8 @@ class Operation[I, R](msgspec.Struct, frozen=True):
     @property
     def serves_user(self) -> bool:
         """Whether an agent calls it for its user, as opposed to an officer or a dry run."""
-        is_dry_run = self.reads_only and self.need == Permission.REMEMBER
+        is_of_import = self.need == Permission.REMEMBER or self.name == "list_imported"
+        is_dry_run = self.reads_only and is_of_import
         return self.need in _OF_AGENTS and not is_dry_run
 
     @property

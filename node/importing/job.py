@@ -128,7 +128,7 @@ def _projects(destination: Destination) -> frozenset[str]:
 def _model_tokens(destination: Destination) -> int | None:
     """How much of a text the node's model reads; None if all of it, or if the check is refused."""
     # The answer to any check has the limit, so this checks an import without lines.
-    fields = {"lines": [], "user_id": destination.owner.get("user_id")}
+    fields: dict[str, Any] = {"lines": [], "user_id": destination.owner.get("user_id")}
     try:
         limit: int | None = destination.call("check_import", fields).get("model_tokens")
     except NotAllowed:

@@ -44,7 +44,7 @@ WRITES = {
 STORE_NO_TEXT = {
     *("import_memories", "check_import"),  # each line has the mark
     *("start_session", "settle_decision", "approve_proposal", "refuse_proposal"),
-    *("extract_facts", "consolidate", "repair_duplicates", "plan_merge"),
+    *("extract_facts", "consolidate", "repair_duplicates", "plan_merge", "place_imported"),
     *("pin_entity", "unpin_entity", "remove_alias", "archive_assertion", "link_assertion"),
 }
 

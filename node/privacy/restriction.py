@@ -22,7 +22,7 @@ from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import user_scopes
 from storage.rows.knowledge import derived_memories
-from storage.rows.memory import memories
+from storage.rows.memory import imported, memories
 from storage.rows.privacy import orders, restrictions
 from storage.user_scope import UserScope
 
@@ -32,15 +32,15 @@ REASON = "restricted"
 async def restrict(
     context: WriteContext, ids: Sequence[MemoryId], *, actor: str, at: datetime | None = None
 ) -> list[MemoryId]:
-    """Restrict up to 500 memories and the claims derived from them. Idempotent.
+    """Restrict up to 500 memories, their earlier wordings and the claims derived from them.
 
     Returns those of this node's agents that were not restricted before; peers delete their copies
     of them. Copies of other nodes' memories are hidden here, since their home may be down.
+    Idempotent.
     """
 
     async def work(tx: Tx) -> list[MemoryId]:
-        derived = await derived_memories.derived_from(tx, ids)
-        rows = await memories.by_ids(tx, sorted({*ids, *derived}), lock=True)
+        rows = await memories.by_ids(tx, await covered_by(tx, ids), lock=True)
         own = [row for row in rows if context.node.keys.has_agent(row.agent_id)]
         live = [row for row in own if row.deleted_at is None]
         await hide_rows(tx, context.node, live, Cause.RESTRICTION, actor=actor, reason=REASON)
@@ -52,6 +52,12 @@ async def restrict(
         return [each for each in new if each in own_ids]
 
     return await context.publisher.commit(work)
+
+
+async def covered_by(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
+    """The memories, their earlier wordings, and what was derived from either."""
+    texts = [*ids, *await imported.earlier_wordings(tx, await memories.by_ids(tx, ids))]
+    return sorted({*texts, *await derived_memories.derived_from(tx, texts)})
 
 
 async def lift(context: WriteContext, ids: Sequence[MemoryId], *, actor: str) -> list[MemoryId]:

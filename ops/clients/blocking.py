@@ -13,6 +13,7 @@ SOURCES: Final = {
     "browsing_calls": "BrowsingCalls",
     "item_calls": "ItemCalls",
     "session_calls": "SessionCalls",
+    "file_imports": "FileImports",
 }
 """The classes with the asynchronous methods, by module."""
 

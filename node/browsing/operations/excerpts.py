@@ -23,7 +23,13 @@ from node.browsing.exact_search import MAX_MEMORIES, excerpt_with, periods_with
 from node.browsing.excerpts import Change, Excerpt, ExcerptWriter
 from node.browsing.labels import unknown_labels
 from node.browsing.news import take_news
-from node.browsing.operations.inputs import BrowsingInput, Offset, stored_filters
+from node.browsing.operations.inputs import (
+    INCOMPLETE,
+    BrowsingInput,
+    Offset,
+    lacks_shared,
+    stored_filters,
+)
 from node.browsing.texts import heading_and_body
 from node.memory import reads
 from node.search.operations.recall import HitFilters
@@ -238,6 +244,8 @@ async def news(call: Call, given: NewsInput) -> Excerpts:
 
     def fitting(excerpts: Iterable[Excerpt], is_first: bool) -> list[Excerpt]:
         budget = Budget(given.max_tokens)  # a new one, since a transaction may be repeated
+        if lacks_shared(call, agent):
+            budget.take(INCOMPLETE)
         if is_first:
             budget.take(FIRST_NEWS)
         return page.writer.fitting(excerpts, budget)
@@ -266,7 +274,10 @@ class _Page:
         await load_tokenizer()
         zone = (given.now and given.now.tzinfo) or UTC
         writer = ExcerptWriter(call.services.agents, agent.id, zone, given.short_ids, names_file)
-        return cls(call, writer, given.max_tokens)
+        page = cls(call, writer, given.max_tokens)
+        if lacks_shared(call, agent):
+            page.say(INCOMPLETE)
+        return page
 
     def say(self, remark: str) -> None:
         """Put a line before the excerpts, if it fits."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import Annotated, TypeAlias
+from typing import Annotated, Final, TypeAlias
 
 from pydantic import Field
 
@@ -20,11 +20,12 @@ from node.browsing.budget import DEFAULT_TOKENS, MAX_TOKENS, MIN_TOKENS
 from node.browsing.plain_names import with_stored_name
 from node.search.operations.recall import HitFilters, resolve_filters
 from storage.filters import Filters
-from storage.model import AgentProfile
+from storage.model import AgentProfile, ReadPolicy
 
 Tokens: TypeAlias = Annotated[int, Field(ge=MIN_TOKENS, le=MAX_TOKENS), DIGITS]
 Offset: TypeAlias = Annotated[int, converted(Annotated[str, Field(pattern="^[0-9]{1,9}$")], int)]
 """A page cursor: how many entries the earlier pages had."""
+INCOMPLETE: Final = "this node has only a part of the team's memories; a recall asks the others"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -36,6 +37,12 @@ class BrowsingInput(Input):
     include_general: IncludeGeneral = True
     repository: Name | None = None
     max_tokens: Tokens = DEFAULT_TOKENS
+
+
+def lacks_shared(call: Call, agent: AgentProfile) -> bool:
+    """Whether colleagues may have shared memories of which this node keeps no copy."""
+    reads_colleagues = agent.read_policy is not ReadPolicy.ISOLATED
+    return reads_colleagues and call.services.search.lacks_copies(agent.project_id)
 
 
 async def stored_filters(

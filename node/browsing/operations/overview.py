@@ -14,7 +14,13 @@ from node.api.results import CursorPage, Result
 from node.api.route import Route
 from node.browsing.budget import Budget, load_tokenizer
 from node.browsing.labels import read_labels, unknown_labels
-from node.browsing.operations.inputs import BrowsingInput, Offset, stored_filters
+from node.browsing.operations.inputs import (
+    INCOMPLETE,
+    BrowsingInput,
+    Offset,
+    lacks_shared,
+    stored_filters,
+)
 from node.search.operations.recall import HitFilters
 from storage.rows.memory.browsing import Facet, Label
 
@@ -75,6 +81,8 @@ async def overview(call: Call, given: OverviewInput) -> Overview:
     await load_tokenizer()
     budget = Budget(given.max_tokens)
     count = "1 memory" if total == 1 else f"{total} memories"
+    if lacks_shared(call, agent):
+        count += f"; {INCOMPLETE}"
     budget.take(count)
     hints = [] if total else await unknown_labels(context, agent, filters)
     shown = _fitting(labels[start:], budget)

@@ -12,8 +12,9 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from node.memory.context import WriteContext
-from node.memory.writing.drafts import Draft, checked_draft, field_digest
+from node.memory.writing.drafts import Draft, checked_draft
 from node.memory.writing.late_writes import marks_of
+from storage.content import field_digest
 from storage.conversations import TURN
 from storage.errors import Tombstoned
 from storage.filters import Filters, passes

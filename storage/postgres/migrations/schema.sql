@@ -386,6 +386,16 @@ CREATE FUNCTION public.dot_product(a public.halfvec, b public.halfvec) RETURNS d
     SELECT CASE WHEN avoids_dense_arithmetic() THEN sparse_dot_product(a::real[], b::real[]) ELSE inner_product(a, b) END
 $$;
 
+CREATE FUNCTION public.drop_news_digests() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog', 'public'
+    AS $$
+BEGIN
+    UPDATE watched_memories SET digest = NULL
+    WHERE digest IS NOT NULL AND memory_id = ANY (ARRAY(SELECT id::bytea FROM deleted_rows));
+    RETURN NULL;
+END $$;
+
 CREATE FUNCTION public.drop_other_vectors() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path TO 'pg_catalog', 'public'
@@ -3115,6 +3125,8 @@ ALTER INDEX public.tombstones_record ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX tombstones_unpurged ON public.tombstones USING btree (recv_seq) WHERE (purged_at IS NULL);
 
+CREATE INDEX watched_memories_digests ON public.watched_memories USING btree (memory_id) WHERE (digest IS NOT NULL);
+
 CREATE INDEX withdrawals_agent ON public.withdrawals USING btree (agent_id);
 
 CREATE INDEX withdrawals_project ON public.withdrawals USING btree (project_id, recv_seq);
@@ -3205,6 +3217,8 @@ CREATE TRIGGER memories_held AFTER INSERT ON public.memories FOR EACH ROW WHEN (
 CREATE TRIGGER memories_rewritten AFTER UPDATE OF content, agent_id, project_id ON public.memories FOR EACH ROW WHEN (((old.content <> new.content) OR ((old.agent_id)::bytea <> (new.agent_id)::bytea) OR ((old.project_id)::bytea IS DISTINCT FROM (new.project_id)::bytea))) EXECUTE FUNCTION public.drop_outdated_vector();
 
 CREATE TRIGGER memories_stamp BEFORE UPDATE ON public.memories FOR EACH ROW WHEN ((old.seen_count = new.seen_count)) EXECUTE FUNCTION public.stamp_change();
+
+CREATE TRIGGER memories_unheard AFTER DELETE ON public.memories REFERENCING OLD TABLE AS deleted_rows FOR EACH STATEMENT EXECUTE FUNCTION public.drop_news_digests();
 
 CREATE TRIGGER memory_entity_mentions_delete AFTER DELETE ON public.memory_entity_mentions REFERENCING OLD TABLE AS changed_links FOR EACH STATEMENT EXECUTE FUNCTION public.count_mentions();
 

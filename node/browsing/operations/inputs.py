@@ -25,7 +25,7 @@ from storage.model import AgentProfile, ReadPolicy
 Tokens: TypeAlias = Annotated[int, Field(ge=MIN_TOKENS, le=MAX_TOKENS), DIGITS]
 Offset: TypeAlias = Annotated[int, converted(Annotated[str, Field(pattern="^[0-9]{1,9}$")], int)]
 """A page cursor: how many entries the earlier pages had."""
-INCOMPLETE: Final = "this node has only a part of the team's memories; a recall asks the others"
+INCOMPLETE: Final = "other nodes may have more, which only a recall finds"
 
 
 @dataclass(slots=True, kw_only=True)

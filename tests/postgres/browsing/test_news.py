@@ -148,3 +148,13 @@ async def test_each_user_has_a_position_which_her_erasure_removes(team: Edge) ->
     await driver.drive(team.services.erasure, begun["erasure_id"])
     assert [row[0] for row in await team.world.rows("SELECT user_id FROM subscriptions")] == ["eve"]
     assert await team.world.value("SELECT count(*) FROM watched_memories") == 0
+
+
+async def test_the_hash_of_a_text_goes_with_its_memory(team: Edge) -> None:
+    memory_id = await note(team, "The gate opens at six")
+    await news(team)
+    hashes = "SELECT count(digest) FROM watched_memories"
+    assert await team.world.value(hashes) == 1
+    await team.post("/api/memory/forget", {"agent_id": "ann", "ids": [memory_id]})
+    assert await team.world.value(hashes) == 0
+    assert await changes(team) == [("removed", memory_id)]

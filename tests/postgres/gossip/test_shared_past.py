@@ -14,6 +14,9 @@ from node.access.authority import Credential
 from node.access.tokens import Permission
 from node.api.inputs import parse
 from node.api.operation import Call
+from node.browsing.operations.excerpts import find
+from node.browsing.operations.inputs import INCOMPLETE
+from node.browsing.operations.overview import overview
 from node.contexts.operations.context import context
 from node.memory import forget as ending
 from node.memory.modify import Changes, modify
@@ -237,3 +240,10 @@ async def test_a_group_asks_for_the_hits_of_its_members(town):
 
     await until(is_found, "the group's hit is not crowded out")
     assert (await support.says(NEW, old)).corrects == (old.id,)
+
+
+async def test_looking_around_says_when_other_nodes_may_have_more(town):
+    ann, bob = await pair(town, replace(FAST, keep_all=0))
+    await ann.says(OLD)
+    assert INCOMPLETE in (await run(bob, find, text="violin")).text
+    assert INCOMPLETE in (await run(bob, overview)).text

@@ -63,7 +63,7 @@ class ExcerptWriter:
         return excerpt
 
     def text(self, excerpt: Excerpt) -> str:
-        """Such as `changed docs/gate.md > Hours (2026-08-01; id 1b4e28ba)`, and its lines."""
+        """Such as `changed notes/gate.md > Hours (2026-08-01; id 1b4e28ba)`, and its lines."""
         words: list[str | None] = [excerpt.change]
         about = f"id {self._id(excerpt.id)}"
         if excerpt.replaces:

@@ -13,7 +13,8 @@ from node.knowledge.name_links import link_names
 from storage.local_node import LocalNode
 from storage.model import AgentId, Memory, MemoryId
 from storage.postgres.pool import Tx
-from storage.rows.knowledge import derived_memories, entity_links, graphs, mentions
+from storage.rows.knowledge import claim_sources, derived_memories, entity_links, graphs, mentions
+from storage.rows.knowledge.claims import CLAIM
 from storage.rows.knowledge.derived_memories import GraphPurge
 from storage.rows.knowledge.entity_links import SOURCE_DELETED
 from storage.rows.maintenance import model_jobs
@@ -79,6 +80,10 @@ class GraphDerivations:
         if ids := self._followed(rows):
             await entity_links.end_with_sources(tx, ids, at, actor)
             await end_links(tx, rows, successor, at, actor)
+
+    async def name_sources(self, tx: Tx, rows: Sequence[Memory]) -> None:
+        if ids := [row.id for row in rows if row.type == CLAIM and row.stated_in is None]:
+            await claim_sources.note_sources(tx, ids)
 
     async def resumed(self, tx: Tx, rows: Sequence[Memory]) -> None:
         if ids := self._followed(rows):

@@ -63,6 +63,9 @@ class Derivations(Protocol):
     ) -> None:
         """Follow superseded memories."""
 
+    async def name_sources(self, tx: Tx, rows: Sequence[Memory]) -> None:
+        """Give the locked claims that an import has brought their `stated_in`, for peers."""
+
     async def resumed(self, tx: Tx, rows: Sequence[Memory]) -> None:
         """Undo `ended`."""
 

@@ -16,8 +16,7 @@ from msgspec import structs
 from node.memory.context import WriteContext
 from node.memory.imports.exported_memory import ExportedMemory, Owner, find_copies
 from node.memory.superseding import marks
-from node.memory.superseding.marks import STATED
-from node.memory.superseding.replacement import make_reversible, release
+from node.memory.superseding.replacement import STATED, make_reversible, release
 from node.memory.writing.drafts import Draft
 from storage.identity.clock import millis
 from storage.model import EPOCH, Memory, MemoryId, may_own, to_ms

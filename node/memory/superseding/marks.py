@@ -18,7 +18,6 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
-from typing import Final
 
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
@@ -28,12 +27,8 @@ from storage.model import Memory, MemoryId, id_text
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones, user_scopes
 from storage.rows.deletion.user_scopes import UserRestricted
-from storage.rows.knowledge import claim_sources
 from storage.rows.memory import corrections, history, memories
 from storage.rows.memory.corrections import CURRENT, Mark, Verdict
-
-STATED: Final = "ontology"
-"""The source type of claims and assertions."""
 
 
 def due_mark(context: IndexContext, verdict: Verdict) -> Mark | None:
@@ -153,8 +148,7 @@ async def supersede_rows(
         changed = {"superseded_by": id_text(successors[row.id])}
         await history.record(tx, row, "updated", now=now, changed_by=actor, metadata=changed)
     shared = [row for row in rows if row.is_shared]
-    if any(row.source_type == STATED and row.stated_in is None for row in shared):
-        await claim_sources.note_sources(tx, [row.id for row in shared])
+    await context.derivations.name_sources(tx, shared)
     await announce_in_place(tx, context, [row.id for row in shared])
 
 

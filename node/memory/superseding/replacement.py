@@ -13,7 +13,7 @@ from typing import Final
 from node.index.context import IndexContext
 from node.index.correction_index import Predecessor
 from node.memory.context import WriteContext
-from node.memory.superseding.marks import STATED, apply, store_version
+from node.memory.superseding.marks import apply, store_version
 from node.memory.writing.drafts import DEFAULT_IMPORTANCE, DEFAULT_TYPE, Draft
 from storage.errors import InvalidInput, MnemeshError, NotFound, StateConflict
 from storage.filters import readable_agents, visible
@@ -37,6 +37,8 @@ MAX_INHERITED: Final = 64
 """How far back a successor names the earlier memories of its own agent."""
 NO_ROLES: Final = frozenset({DEFAULT_TYPE, "turn", "summary"})
 """Types that say where a text is from, not what it is for."""
+STATED: Final = "ontology"
+"""The source type of claims and assertions."""
 
 
 async def lock_replaced(

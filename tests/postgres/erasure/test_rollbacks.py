@@ -81,7 +81,8 @@ OTHER_COLUMNS = {
         seen_count superseded_by expires_at announced_at created_at updated_at updated_by
         origin_node agent_epoch project_epoch hlc indexed_chars first_hlc request_digest original
         metadata sequence position source_digest source_visibility words superseded_at dated
-        restated_at changed corrects corrected replaced standing former_ids""",
+        restated_at changed corrects corrected replaced standing former_ids held_from stated_in
+        stated_as""",
     "projects": "project_id name public_key acl acl_version",
     "scopes": "scope_id kind ext_id handle name_handle user_digest owner_kind owner_id",
 }

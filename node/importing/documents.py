@@ -123,6 +123,8 @@ class Documents:
             new.memory = old.memory
         have_moved = {old for old, _ in self.moved}
         self.gone = [each for each in self.gone if each not in have_moved]
+        for _, new in same:  # the node need not look for it under the ids of earlier releases
+            new.item.body["previous_source_ids"] = [new.source_id]
         for old, new in self.moved:
             earlier = [old.source_id, *new.item.body["previous_source_ids"]]
             new.item.body["previous_source_ids"] = earlier[:MAX_PREVIOUS]

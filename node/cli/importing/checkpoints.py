@@ -19,6 +19,8 @@ from node.importing.sources import ImportFault, ImportItem
 from storage.durable_files import write_file
 
 START: Final = hashlib.sha256(b"mnemesh import 1").hexdigest()
+_OF_LOOKUP: Final = ("worded_at", "previous_source_ids")
+"""The fields of a section that depend on whether the node has it already."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +70,8 @@ def extend_digest(digest: str, item: ImportItem | ImportFault) -> str:
     """The digest over the items so far and this one."""
     if isinstance(item, ImportFault):
         part: object = (item.place, item.error)
-    else:  # the date of a section is looked up only while the node lacks it
-        part = (item.place, {name: each for name, each in item.body.items() if name != "worded_at"})
+    else:
+        left_out = _OF_LOOKUP if item.file is not None else ()
+        part = (item.place, {name: x for name, x in item.body.items() if name not in left_out})
     text = json.dumps([digest, part], sort_keys=True).encode("utf-8", "replace")
     return hashlib.sha256(text).hexdigest()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 
 from node.contexts.entries import Entries
@@ -13,8 +13,19 @@ from node.contexts.standing import Profile, named_constraints
 from node.contexts.tables import Tables
 from node.search.degraded import CONFLICTS_UNCHECKED, OUTDATED_UNCHECKED
 from node.search.recall import RecallResult
-from node.search.verdicts import verdicts_on
-from storage.model import MemoryId, Resident
+from node.search.verdicts import NO_VERDICT, Ending, verdicts_on
+from storage.model import MemoryId, Resident, id_text, short_id
+
+
+def _id_form(
+    wanted: ContextRequest, recalls: Sequence[RecallResult], remote_turns: Sequence[Resident]
+) -> Callable[[MemoryId], str]:
+    """How entries show their ids. A short one cannot name a memory that only a peer stores."""
+    if not wanted.short_ids:
+        return id_text
+    remote = {hit.memory.id for found in recalls for hit in found.hits if hit.tier == "mesh"}
+    remote |= {each.id for each in remote_turns}
+    return lambda each: id_text(each) if each in remote else short_id(id_text(each))
 
 
 class ContextDraft:
@@ -48,8 +59,9 @@ class ContextDraft:
         viewer = context.agents.viewer(entries.agent)
         self.tables = Tables(context, viewer, wanted.filters, queries, given)
         knows_date = wanted.adds_up and bool(wanted.exclude)  # from an earlier context
+        shown_id = _id_form(wanted, recalls, remote_turns) if wanted.with_ids else None
         self.packing = Packing(
-            wanted.max_tokens, wanted.now, with_date=not knows_date, with_ids=wanted.with_ids
+            wanted.max_tokens, wanted.now, with_date=not knows_date, shown_id=shown_id
         )
         self.profile: Profile = {}
         self.omitted: set[MemoryId] = set()
@@ -72,10 +84,15 @@ class ContextDraft:
         memories = [*memories]
         if as_of is None and not await entries.read_conflicts(memories):
             self.degraded.append(CONFLICTS_UNCHECKED)
-        verdicts = await verdicts_on(entries.context, entries.agent, memories, as_of)
+        verdicts = await verdicts_on(entries.context, self.tables.viewer, memories, as_of)
         if verdicts is None:
             self.degraded.append(OUTDATED_UNCHECKED)
         entries.verdicts.update(verdicts or {})
+        for hit in (hit for found in self.recalls for hit in found.hits):
+            known = entries.verdicts.get(hit.memory.id, NO_VERDICT)
+            if hit.origin and hit.origin.endings and not known.endings:
+                told = (Ending.of_peer(hit.memory.id, each) for each in hit.origin.endings)
+                entries.verdicts[hit.memory.id] = known._replace(endings=tuple(told))
 
     async def first_entries(self) -> list[Entry]:
         """What comes before all else: each constraint once, and then what is pinned."""

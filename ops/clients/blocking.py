@@ -10,6 +10,7 @@ from ops.clients.source import PACKAGE
 
 SOURCES: Final = {
     "client": "Client",
+    "browsing_calls": "BrowsingCalls",
     "item_calls": "ItemCalls",
     "session_calls": "SessionCalls",
     "file_imports": "FileImports",

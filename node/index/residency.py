@@ -197,7 +197,7 @@ class Residency:
                 check()
                 part = labels[start : start + WORD_ROWS]
                 documents = [
-                    Document(label, resident.id, searched_text(resident))
+                    Document(label, resident.id, searched_text(resident), not resident.superseded)
                     for label, resident in zip(part.tolist(), lookup.records(part), strict=True)
                     if resident is not None
                 ]
@@ -452,7 +452,9 @@ class Residency:
         added = [row.memory for row in live if row.memory.id in report.labels]
         self.words.add(
             [
-                Document(report.labels[each.id], each.id, each.searched_text)
+                Document(
+                    report.labels[each.id], each.id, each.searched_text, not each.superseded_by
+                )
                 for each in added
                 if each.user_id is None
             ],

@@ -65,6 +65,7 @@ class Document(NamedTuple):
     label: int
     memory_id: bytes
     text: str
+    is_current: bool = True
 
 
 class Buffer:
@@ -168,16 +169,18 @@ class WordIndex:
     def add(self, documents: Iterable[Document], mean_words: float = 0.0) -> None:
         """Add residents; a search that starts afterwards finds them.
 
-        BM25 weighs their length against `mean_words`, or else the mean of all documents so far.
+        BM25 weighs their length against `mean_words`, or else the mean of all current documents so
+        far, which a long past thus does not change.
         A worker thread calls `erase_gone` afterwards, since they may have left the graph meanwhile.
         """
-        for label, memory_id, text in documents:
+        for label, memory_id, text, is_current in documents:
             found = terms.text_terms(text)
             with self._lock:
-                self._words += found.words
-                self._documents += 1
+                if is_current:
+                    self._words += found.words
+                    self._documents += 1
                 self._languages[found.language] += 1
-                average = mean_words or self._words / self._documents
+                average = mean_words or self.mean_words or found.words
                 if len(found.keys) <= LONG_DOCUMENT:
                     if self._buffer.is_full:
                         self._parts += (self._buffer,)

@@ -17,12 +17,22 @@ MAX_MESSAGE_CHARS: Final = 8_000
 MAX_FILES_CHARS: Final = 2_000
 """Of the names in a commit's metadata; further files are only counted."""
 _KEY: Final = "commit "
+SOURCE_ID_START: Final = f"git#{_KEY}"
 
 
 def stored_commits(memories: Iterable[StoredText], origin: Origin) -> dict[str, StoredText]:
     """By hash, those of the memories that an import of this source has stored."""
     own = (each for each in memories if trail_of(each.source_id) == origin.trail)
-    return {key_of(each.source_id).removeprefix(_KEY): each for each in own}
+    return {hash_of(each): each for each in own}
+
+
+def hash_of(message: StoredText) -> str:
+    return key_of(message.source_id).removeprefix(_KEY)
+
+
+def is_private(commit: Commit, private: Collection[Path]) -> bool:
+    """Whether it changed only private files."""
+    return bool(commit.changes) and all(each.path in private for each in commit.changes)
 
 
 def commit_item(
@@ -33,11 +43,11 @@ def commit_item(
     extras: Mapping[str, Any],
 ) -> ImportItem | None:
     """The line for a commit; None if it has no message, or changed only private notes."""
-    paths = [each.path for each in commit.changes if each.path not in private]
-    if not commit.message or (commit.changes and not paths):
+    if not commit.message or is_private(commit, private):
         return None
+    paths = [each.path for each in commit.changes if each.path not in private]
     # A short name leaves room for the hash, however deep the folder is.
-    source_id = f"git#{_KEY}{commit.hash}@{origin.trail}"
+    source_id = f"{SOURCE_ID_START}{commit.hash}@{origin.trail}"
     metadata: dict[str, Any] = {"commit": commit.hash, "files": _names(paths, folder)}
     if more := len(paths) - len(metadata["files"]):
         metadata["more_files"] = more

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import os
 import subprocess
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import cache
@@ -77,7 +77,17 @@ class Repository:
         """Those that changed this part, oldest first. Raises GitError."""
         if self._ask("rev-parse", "--quiet", "--verify", "HEAD") is None:
             return []
-        log = self._ask(*_LOG, "HEAD", "--", self._pathspec) or b""
+        return self._log("HEAD", "--", self._pathspec)
+
+    def commits_among(self, hashes: Collection[str]) -> list[Commit]:
+        """Those that git still has, on any branch or none. Raises GitError."""
+        if not hashes:
+            return []
+        options = ("--no-walk", "--ignore-missing", "--stdin")
+        return self._log(*options, "--", self._pathspec, given=_lines(hashes))
+
+    def _log(self, *arguments: str, given: bytes = b"") -> list[Commit]:
+        log = self._ask(*_LOG, *arguments, given=given) or b""
         fields = iter(log.split(b"\0")[:-1])
         path_of = cache(lambda name: self.folder / os.fsdecode(name))
         commits: list[Commit] = []
@@ -159,6 +169,10 @@ class Repository:
             raise GitError(f"git cannot be run in {self.folder}: {error.strerror}") from error
 
 
+def _lines(texts: Iterable[str]) -> bytes:
+    return "".join(f"{each}\n" for each in texts).encode()
+
+
 def _commit(name: bytes, fields: Iterator[bytes], parent: Commit | None) -> Commit:
     authored, committed, author, message = (next(fields) for _ in range(4))
     # A wrong clock must not put all later commits in the future.
@@ -184,6 +198,14 @@ def _change(summary: bytes, fields: Iterator[bytes], path_of: Callable[[bytes], 
         path,
         blob.decode() if mode.startswith(_REGULAR_FILE) else None,
     )
+
+
+def with_earlier_names(paths: Iterable[Path], commits: Sequence[Commit]) -> set[Path]:
+    """The paths, and those from which the commits have renamed their files."""
+    names = {*paths}
+    for commit in reversed(commits):
+        names |= {each.old_path for each in commit.changes if each.path in names}
+    return names
 
 
 def has_blob(file: Path, blob: str) -> bool:

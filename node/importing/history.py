@@ -18,7 +18,7 @@ from typing import Any, Final
 from node.importing.commit_messages import commit_item, stored_commits
 from node.importing.destination import StoredText
 from node.importing.documents import Documents, imported_digest
-from node.importing.git_log import Repository
+from node.importing.git_log import Repository, with_earlier_names
 from node.importing.origins import Origin
 from node.importing.parsers.times import iso
 from node.importing.sources import ImportItem
@@ -42,8 +42,8 @@ class History:
         With `restart`, it also reads the commits that the node knows.
         """
         self.commits: list[ImportItem] = []
-        self.private_trails: set[str] = set()
-        """Of the files that were private, and are not shared files now."""
+        self.private_files: set[Path] = set()
+        """The files that were private, and are not shared files now."""
         self._documents = documents
         self._destination = documents.destination
         self._past: list[Wording] = []
@@ -95,8 +95,8 @@ class History:
             until = max(each.created_at for each in dropped)
             self._recorded_until |= dict.fromkeys((*present, *timeline.past), until)
 
-        no_longer_shared = timeline.private - documents.by_file.keys()
-        self.private_trails.update(Origin.of(path).trail for path in no_longer_shared)
+        private = with_earlier_names(timeline.private, commits)
+        self.private_files |= private - documents.by_file.keys()
         for commit in commits[known:]:
             item = commit_item(
                 commit, origin, repository.folder, timeline.private, documents.extras

@@ -10,14 +10,16 @@ from typing import Any, Final, NamedTuple
 
 from node.importing.destination import Destination, NotAllowed, StoredText
 from node.importing.documents import Documents
-from node.importing.git_log import Repository
+from node.importing.git_log import GitError, Repository
 from node.importing.history import History
-from node.importing.private_notes import hide_earlier_sections
+from node.importing.origins import Origin
+from node.importing.private_notes import hide_commit_messages, hide_earlier_sections
 from node.importing.sources import Findings, ReadOptions
 from node.importing.summary import Confirmed, Summary
 from node.importing.sync import Sync
 
 NOT_HIDDEN: Final = "could not hide any sections that were removed from private notes"
+MESSAGES_NOT_HIDDEN: Final = "could not hide the commit messages of private notes"
 
 
 class Mode(NamedTuple):
@@ -83,19 +85,26 @@ class ImportJob:
         for text, place in self._documents.notes:
             findings.note(text, place)
         stale = [] if confirmed is None else self._stale(findings, confirmed)
-        private = findings.private
-        if self._history is not None and confirmed is not None:
-            private = private | self._history.private_trails
         if not self._mode.dry_run:
-            try:
-                hide_earlier_sections(self.destination, private)
-            except NotAllowed:  # the credential may store memories, but not read or change them
-                findings.note(NOT_HIDDEN, "front matter")
+            self._hide_private_notes(findings)
         if self._history is not None and self._mode.dry_run:
             self._history.count(stale, summary)
         elif self._history is not None and confirmed is not None:
             self._history.finish(confirmed, stale, summary)
         return stale
+
+    def _hide_private_notes(self, findings: Findings) -> None:
+        on_disk = self._documents.by_file
+        files = {file for file, each in on_disk.items() if each[0].item.trail in findings.private}
+        in_log = set() if self._history is None else self._history.private_files
+        trails = findings.private | {Origin.of(file).trail for file in in_log}
+        try:
+            hide_earlier_sections(self.destination, trails)
+            hide_commit_messages(self.destination, files | in_log)
+        except NotAllowed:  # the credential may store memories, but not read or change them
+            findings.note(NOT_HIDDEN, "front matter")
+        except GitError as error:  # an import without history does not depend on git
+            findings.note(f"{MESSAGES_NOT_HIDDEN}; {error}", "front matter")
 
     def _stale(self, findings: Findings, confirmed: Confirmed) -> list[StoredText]:
         on_disk = Sync(

@@ -200,6 +200,11 @@ def _change(summary: bytes, fields: Iterator[bytes], path_of: Callable[[bytes], 
     )
 
 
+def paths_of(commits: Iterable[Commit]) -> set[Path]:
+    """All that the commits have changed."""
+    return {path for each in commits for x in each.changes for path in (x.old_path, x.path)}
+
+
 def with_earlier_names(paths: Iterable[Path], commits: Sequence[Commit]) -> set[Path]:
     """The paths, and those from which the commits have renamed their files."""
     names = {*paths}

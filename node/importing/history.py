@@ -18,7 +18,7 @@ from typing import Any, Final
 from node.importing.commit_messages import commit_item, stored_commits
 from node.importing.destination import StoredText
 from node.importing.documents import Documents, imported_digest
-from node.importing.git_log import Repository, with_earlier_names
+from node.importing.git_log import Repository, paths_of, with_earlier_names
 from node.importing.origins import Origin
 from node.importing.parsers.times import iso
 from node.importing.sources import ImportItem
@@ -43,7 +43,7 @@ class History:
         """
         self.commits: list[ImportItem] = []
         self.private_files: set[Path] = set()
-        """The files that were private, and are not shared files now."""
+        """The files that were private or that git has come to ignore, and are not shared files now."""
         self._documents = documents
         self._destination = documents.destination
         self._past: list[Wording] = []
@@ -79,6 +79,7 @@ class History:
         numbers = (number for number, each in enumerate(commits, 1) if each.hash in stored)
         known = 0 if restart else max(numbers, default=0)
         with documents.timeline(repository, commits, source) as timeline:
+            timeline.private |= repository.ignored_among(paths_of(commits))
             timeline.read_after(known)
         self._past += timeline.past
         root = source.resolve()

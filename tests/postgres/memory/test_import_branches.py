@@ -33,3 +33,15 @@ async def test_a_note_that_becomes_private_hides_its_commit_messages(served, rep
     repo.commit("2024-01-01", {"bonus.md": f"{PRIVATE}Peter gets 5000"}, "Hide the bonus")
     await done(served, "import", str(repo), *options)
     assert await shared_texts(served) == ["Quillon listens on 7001", "Start"]
+
+
+@pytest.mark.parametrize("in_steps", [False, True])
+async def test_a_file_that_git_comes_to_ignore_is_hidden(served, repo, in_steps: bool) -> None:
+    repo.commit("2021-01-01", {"ops.md": port_is(7001), "staff.md": "Gustave is late"}, "Start")
+    repo.commit("2022-01-01", {"staff.md": "Gustave was warned"}, "Warn Gustave")
+    if in_steps:
+        await sync(served, repo)
+    repo.git("rm", "--quiet", "--cached", "staff.md")
+    repo.commit("2023-01-01", {".gitignore": "staff.md\n"}, "Ignore a file")
+    await sync(served, repo)
+    assert await shared_texts(served) == ["Ignore a file", "Quillon listens on 7001", "Start"]

@@ -51,6 +51,7 @@ class Commit(NamedTuple):
     author: str
     written_at: datetime
     landed_at: datetime  # the same, but never before that of its parent
+    committed_at: datetime  # later than `landed_at` after a rebase or an amendment
     message: str
     changes: list[Change]
 
@@ -97,6 +98,10 @@ class Repository:
             else:
                 commits.append(_commit(start, fields, commits[-1] if commits else None))
         return commits
+
+    def reachable(self, *revisions: str) -> set[str]:
+        """The hashes that `git rev-list` selects in the whole repository. Raises GitError."""
+        return {*(self._ask("rev-list", *revisions, "--") or b"").decode().split()}
 
     def is_shallow(self) -> bool:
         return self._ask("rev-parse", "--is-shallow-repository") == b"true\n"
@@ -175,17 +180,24 @@ def _lines(texts: Iterable[str]) -> bytes:
 
 def _commit(name: bytes, fields: Iterator[bytes], parent: Commit | None) -> Commit:
     authored, committed, author, message = (next(fields) for _ in range(4))
-    # A wrong clock must not put all later commits in the future.
-    seconds = min(int(authored or 0), int(committed or 0), int(datetime.now(UTC).timestamp()))
-    written_at = datetime.fromtimestamp(max(seconds, 0), UTC)
+    committed_at = _time(committed)
+    written_at = min(_time(authored), committed_at)
+    landed_at = max(written_at, parent.landed_at) if parent else written_at
     return Commit(
         name.decode(),
         author.decode(errors="replace"),
         written_at,
-        max(written_at, parent.landed_at) if parent else written_at,
+        landed_at,
+        max(landed_at, committed_at),
         message.decode(errors="replace").strip(),
         [],
     )
+
+
+def _time(seconds: bytes) -> datetime:
+    # A wrong clock must not put all later commits in the future.
+    capped = min(int(seconds or 0), int(datetime.now(UTC).timestamp()))
+    return datetime.fromtimestamp(max(capped, 0), UTC)
 
 
 def _change(summary: bytes, fields: Iterator[bytes], path_of: Callable[[bytes], Path]) -> Change:

@@ -15,12 +15,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
+from node.importing.branches import Line
 from node.importing.commit_messages import commit_item, stored_commits
 from node.importing.destination import StoredText
 from node.importing.documents import Documents, imported_digest
 from node.importing.git_log import Repository, paths_of, with_earlier_names
 from node.importing.origins import Origin
 from node.importing.parsers.times import iso
+from node.importing.recorded_past import ended_during
 from node.importing.sources import ImportItem
 from node.importing.summary import Confirmed, Summary, batches
 from node.importing.timeline import changed_at
@@ -57,6 +59,7 @@ class History:
             self._read_log(source, repository, restart=restart)
         self._add_stored_wordings()
         self._settle_times()
+        self._yield_to_recorded()
         self._date_lines()
 
     @property
@@ -74,10 +77,10 @@ class History:
     def _read_log(self, source: Path, repository: Repository, *, restart: bool) -> None:
         documents = self._documents
         origin = Origin.of(source)
-        commits = repository.commits()
         stored = stored_commits(documents.commit_memories, origin)
-        numbers = (number for number, each in enumerate(commits, 1) if each.hash in stored)
-        known = 0 if restart else max(numbers, default=0)
+        line = Line(repository, stored, documents.now)
+        commits = line.commits
+        known = 0 if restart else line.known
         with documents.timeline(repository, commits, source) as timeline:
             timeline.private |= repository.ignored_among(paths_of(commits))
             timeline.read_after(known)
@@ -85,16 +88,14 @@ class History:
         root = source.resolve()
         present = [x for x in documents.present if x.item.file and x.item.file.is_relative_to(root)]
         if not stored:
-            self._dated_by_log.update(each for each in present if each.is_committed)
+            self._dated_by_log.update(x for x in (*present, *timeline.past) if x.is_committed)
         if not known and repository.is_shallow():
             documents.notes.append((SHALLOW, source.name))
 
-        # What the node has recorded of commits that a rebase has replaced stays as it is.
-        hashes = {each.hash for each in commits}
-        if dropped := [memory for name, memory in stored.items() if name not in hashes]:
-            self._dropped_commits += dropped
-            until = max(each.created_at for each in dropped)
-            self._recorded_until |= dict.fromkeys((*present, *timeline.past), until)
+        self._dropped_commits += line.dropped
+        if line.rejoined_at is not None:
+            delayed = (each for each in timeline.past if each.since == line.rejoined_at)
+            self._recorded_until |= dict.fromkeys(delayed, line.rejoined_at)
 
         private = with_earlier_names(timeline.private, commits)
         self.private_files |= private - documents.by_file.keys()
@@ -167,12 +168,10 @@ class History:
             if each.memory and each not in left and each not in self._dated_by_log:
                 each.since = each.memory.since
             each.since = each.since or changed_at(each.item.file, documents.now)
-        for each, until in self._recorded_until.items():
-            if each.since is not None and each.memory is None:
-                each.since = max(each.since, until)
-        for each in reversed(self._past + self._left_places):  # the oldest first
-            if each.memory is not None and not each.is_committed:
+        for each in self._past:
+            if each.memory and each not in self._dated_by_log:
                 each.since = each.memory.since
+        for each in reversed(self._past + self._left_places):  # the oldest first
             if each.since is not None:
                 self._settle_end(each, each.since)
 
@@ -186,6 +185,22 @@ class History:
             if not (is_copy and wording.until):
                 wording.until = successor.since
         wording.until = max(wording.until or self._documents.now, since)
+
+    def _yield_to_recorded(self) -> None:
+        """Let no new wording hold in a time for which the node has another of its section."""
+        earlier = [each for each in self._past if _is_new(each)]
+        present = [each for each in self._documents.present if each.memory is None]
+        in_log = {_past_source_id(each): each for each in earlier}
+        for wording, overlapping in ended_during(self._destination, earlier + present).items():
+            assert wording.since is not None
+            own = [x.memory.since for x in overlapping if in_log.get(x.memory.source_id) is wording]
+            others = [each for each in overlapping if each.memory.source_id not in in_log]
+            start = min([wording.since, *own])
+            wording.since = max([start, *(each.until for each in others)])
+            if others and wording.until is not None:
+                digests = {each.memory.content_digest for each in others}
+                is_on_node = not own and imported_digest(wording) in digests
+                self._recorded_until[wording] = wording.until if is_on_node else wording.since
 
     def _date_lines(self) -> None:
         self._documents.date_lines()
@@ -292,15 +307,19 @@ def _was_stored(result: Mapping[str, Any]) -> bool:
     return "error" not in result and not result["deduped"]
 
 
+def _past_source_id(wording: Wording) -> str:
+    assert wording.until is not None
+    return past_source_id(wording.source_id, f"{wording.until.timestamp():.3f} {wording.content}")
+
+
 def _past_fields(wording: Wording) -> dict[str, Any]:
     """Its source id, times and successor."""
     assert wording.since is not None
     assert wording.until is not None
     body = wording.item.body
     created_at = wording.item.heading_date or wording.written_at or wording.since
-    stamp = f"{wording.until.timestamp():.3f} {wording.content}"
     return {
-        "source_id": past_source_id(wording.source_id, stamp),
+        "source_id": _past_source_id(wording),
         "created_at": body.get("created_at") or iso(created_at),
         "held_from": iso(wording.since),
         "superseded_at": iso(wording.until),

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from tests.postgres.memory.test_import_history import port_is, repo, sync
+from tests.postgres.memory.test_import_history import (
+    THREE_PORTS,
+    port_is,
+    repo,
+    spans,
+    sync,
+    with_three_ports,
+)
 from tests.support.commands import done
 from tests.support.memory_calls import stored
 from tests.support.services import Edge, edge, served
@@ -45,3 +52,108 @@ async def test_a_file_that_git_comes_to_ignore_is_hidden(served, repo, in_steps:
     repo.commit("2023-01-01", {".gitignore": "staff.md\n"}, "Ignore a file")
     await sync(served, repo)
     assert await shared_texts(served) == ["Ignore a file", "Quillon listens on 7001", "Start"]
+
+
+async def times(served: Edge) -> list[tuple[str, str | None, str | None]]:
+    """Each wording's last word, and when it began and ended."""
+    return [each[:3] for each in await spans(served)]
+
+
+async def current_messages(served: Edge) -> list[str]:
+    commits = [row for row in await stored(served) if row["type"] == "commit"]
+    return [row["content"] for row in commits if row["superseded_by"] is None]
+
+
+async def assert_restart_changes_nothing(served: Edge, source: object) -> None:
+    before = await spans(served)
+    await sync(served, source, "--restart")
+    assert await spans(served) == before
+
+
+@pytest.mark.parametrize("leave", [("switch", "--detach"), ("reset", "--hard")])
+async def test_going_back_and_forth_leaves_one_wording_for_each_time(served, repo, leave) -> None:
+    repo.commit("2021-01-01", {"ops.md": port_is(7001)}, "First")
+    repo.commit("2022-01-01", {"ops.md": port_is(7002), "shelf.md": "It is oak"}, "Second")
+    latest = repo.git("rev-parse", "HEAD")
+    await sync(served, repo)
+    for commit in ("HEAD~", latest):
+        repo.git(*leave, "--quiet", commit)
+        await sync(served, repo)
+    assert await times(served) == [
+        ("7001", "2021-01-01", "2022-01-01"),
+        ("7002", "2022-01-01", "now"),
+        ("oak", "2022-01-01", "now"),
+        ("7001", "now", "now"),
+        ("7002", "now", None),
+        ("oak", "now", None),
+    ]
+    assert await current_messages(served) == ["First", "Second"]
+    await assert_restart_changes_nothing(served, repo)
+
+
+async def test_another_branch_holds_only_while_it_is_checked_out(served, repo) -> None:
+    repo.commit("2021-01-01", {"ops.md": port_is(7001)}, "First")
+    repo.git("switch", "--quiet", "--create", "side")
+    repo.commit("2021-06-01", {"ops.md": port_is(1)}, "Aside")
+    repo.git("switch", "--quiet", "main")
+    repo.commit("2022-01-01", {"ops.md": port_is(7002)}, "Second")
+    for branch in ("main", "side", "main"):
+        repo.git("switch", "--quiet", branch)
+        await sync(served, repo)
+    repo.commit("2023-01-01", {"shelf.md": "It is oak"}, "Third")
+    await sync(served, repo)
+    assert await times(served) == [
+        ("7001", "2021-01-01", "2022-01-01"),
+        ("7002", "2022-01-01", "now"),
+        ("oak", "2023-01-01", None),
+        ("1", "now", "now"),
+        ("7002", "now", None),
+    ]
+    assert await current_messages(served) == ["Aside", "First", "Second", "Third"]
+
+
+async def test_a_branch_that_has_merged_main_holds_from_the_merge(served, repo) -> None:
+    repo.commit("2021-01-01", {"ops.md": port_is(7001), "toll.md": "There are none"}, "First")
+    repo.git("switch", "--quiet", "--create", "side")
+    repo.commit("2021-02-01", {"ops.md": port_is(1), "toll.md": None}, "Try")
+    repo.commit("2021-09-01", {"ops.md": port_is(7002)}, "Settle")
+    repo.git("switch", "--quiet", "main")
+    repo.commit("2021-06-01", {"shelf.md": "It is oak"}, "Meanwhile")
+    await sync(served, repo)
+    repo.git("switch", "--quiet", "side")
+    repo.git("merge", "--quiet", "--message", "Merge", "main", day="2022-01-01")
+    repo.git("switch", "--quiet", "main")
+    repo.git("merge", "--quiet", "--ff-only", "side")
+    repo.commit("2023-01-01", {"ops.md": port_is(7003), "shelf.md": None}, "Last")
+    await sync(served, repo)
+    assert await times(served) == [
+        ("7001", "2021-01-01", "2022-01-01"),
+        ("none", "2021-01-01", "2022-01-01"),
+        ("oak", "2021-06-01", "2023-01-01"),
+        ("7002", "2022-01-01", "2023-01-01"),
+        ("7003", "2023-01-01", None),
+    ]
+    assert "Meanwhile" in await current_messages(served)
+    await assert_restart_changes_nothing(served, repo)
+
+
+async def test_a_wording_holds_until_its_commit_is_amended(served: Edge, repo: Repo) -> None:
+    repo.commit("2021-01-01", {"ops.md": port_is(7001)}, "First")
+    repo.commit("2022-01-01", {"ops.md": port_is(7002)}, "Second")
+    await sync(served, repo)
+    (repo.folder / "ops.md").write_text(port_is(7003))
+    repo.git("commit", "--quiet", "--all", "--amend", "--message", "Amended", day="2023-01-01")
+    await sync(served, repo)
+    assert await spans(served) == THREE_PORTS
+    assert await current_messages(served) == ["Amended", "First"]
+    await assert_restart_changes_nothing(served, repo)
+
+
+async def test_a_deepened_clone_adds_the_older_wordings(served, repo, tmp_path) -> None:
+    clone = tmp_path / "clone"
+    with_three_ports(repo)
+    repo.git("clone", "--quiet", "--depth=2", repo.folder.as_uri(), str(clone))
+    await sync(served, clone)
+    repo.git("-C", str(clone), "fetch", "--quiet", "--unshallow")
+    await sync(served, clone, "--restart")
+    assert await spans(served) == THREE_PORTS

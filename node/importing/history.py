@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -21,11 +22,12 @@ from node.importing.destination import StoredText
 from node.importing.documents import Documents, imported_digest
 from node.importing.git_log import Repository, paths_of, with_earlier_names
 from node.importing.origins import Origin
+from node.importing.overwritten import restore_overwritten
 from node.importing.parsers.times import iso
 from node.importing.recorded_past import ended_during
 from node.importing.sources import ImportItem
 from node.importing.summary import Confirmed, Summary, batches
-from node.importing.timeline import changed_at
+from node.importing.timeline import Timeline, changed_at
 from node.importing.wordings import Pairing, Wording
 from storage.sections import past_source_id
 
@@ -55,9 +57,10 @@ class History:
         self._recorded_until: dict[Wording, datetime] = {}
         self._of_moves = Summary()
         documents.compare(with_commits=True)
-        for source, repository in repositories.items():
-            self._read_log(source, repository, restart=restart)
-        self._add_stored_wordings()
+        with ExitStack() as self._open_logs:
+            timelines = [self._read_log(*each, restart=restart) for each in repositories.items()]
+            older_than_log = self._add_stored_wordings()
+            self._dated_by_log |= restore_overwritten(self._destination, timelines, older_than_log)
         self._settle_times()
         self._yield_to_recorded()
         self._date_lines()
@@ -74,16 +77,16 @@ class History:
         summary.earlier = len(ending) + sum(map(_is_new, self._past)) + len(self._left_places)
         summary.commits = len(self.commits)
 
-    def _read_log(self, source: Path, repository: Repository, *, restart: bool) -> None:
+    def _read_log(self, source: Path, repository: Repository, *, restart: bool) -> Timeline:
         documents = self._documents
         origin = Origin.of(source)
         stored = stored_commits(documents.commit_memories, origin)
         line = Line(repository, stored, documents.now)
         commits = line.commits
         known = 0 if restart else line.known
-        with documents.timeline(repository, commits, source) as timeline:
-            timeline.private |= repository.ignored_among(paths_of(commits))
-            timeline.read_after(known)
+        timeline = self._open_logs.enter_context(documents.timeline(repository, commits, source))
+        timeline.private |= repository.ignored_among(paths_of(commits))
+        timeline.read_after(known)
         self._past += timeline.past
         root = source.resolve()
         present = [x for x in documents.present if x.item.file and x.item.file.is_relative_to(root)]
@@ -105,9 +108,13 @@ class History:
             )
             if item is not None and commit.hash not in stored:
                 self.commits.append(item)
+        return timeline
 
-    def _add_stored_wordings(self) -> None:
-        """Find the node's wordings in the log, and add those that no commit has."""
+    def _add_stored_wordings(self) -> list[Wording]:
+        """Find the node's wordings in the log, and add those that no commit has.
+
+        Returns the wordings from before the commits that were read for which it found no memory.
+        """
         documents = self._documents
         moved = dict(documents.moved)
         pairing = Pairing([*documents.gone, *moved], reversed(self._past))
@@ -116,8 +123,7 @@ class History:
                 logged.memory = stored.memory
             elif logged.since is None:
                 self._leave_place(logged, moved[stored])
-        older_than_log = [each for each in pairing.new if each.since is None]
-        self._add_returned(older_than_log)
+        without_memory = self._add_returned(each for each in pairing.new if each.since is None)
 
         for stored in (each for each in pairing.old if each in moved):
             arrived = moved[stored]
@@ -126,13 +132,15 @@ class History:
         unlogged = [each for each in pairing.old if each not in moved]
         self._link_unlogged(unlogged)
         self._past += unlogged
+        return without_memory
 
-    def _add_returned(self, older_than_log: Iterable[Wording]) -> None:
-        """A text that was changed and changed back keeps its memory, but not its time."""
+    def _add_returned(self, older_than_log: Iterable[Wording]) -> list[Wording]:
+        """A text that was changed back keeps its memory, but not its time. Returns the others."""
         known = (x for x in self._documents.present if x.memory is not None and x.is_committed)
         pairing = Pairing(older_than_log, known)
         for left, returned in pairing.by(lambda each: (each.item.trail, each.content)):
             self._leave_place(left, returned)
+        return pairing.old
 
     def _leave_place(self, left: Wording, present: Wording) -> None:
         """Record the time that a memory has spent in a place, before it gets a new one."""

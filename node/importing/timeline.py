@@ -19,6 +19,8 @@ from node.importing.wordings import Pairing, Wording, link
 EARLIEST_FILE_TIME: Final = datetime(1980, 1, 2, tzinfo=UTC)
 """Archives and reproducible builds give their files an earlier time, which means nothing."""
 
+type _Step = tuple[Sequence[Change], Commit | None]
+
 
 def changed_at(file: Path, now: datetime, after: datetime = EARLIEST_FILE_TIME) -> datetime:
     """When a file was last written; `now` if it is gone or its time cannot be right."""
@@ -48,7 +50,7 @@ class Timeline:
         """The wordings that have ended, the latest first."""
         self.private = {*private}
         """The files that were private in a version that was read, also under earlier names."""
-        self._commits = commits
+        self._commits = commits  # those that have not been undone
         self._read = read
         self._now = now
         self._standing = {path: [*wordings] for path, wordings in present.items()}
@@ -58,12 +60,27 @@ class Timeline:
         self._undo(self._uncommitted(), None)
         for commit in reversed(self._commits[known:]):
             self._undo(commit.changes, commit)
+        self._commits = self._commits[:known]
 
     def date(self, wanted: Iterable[Wording]) -> None:
         """Find when these present wordings were written, and read no more than that needs."""
+        self._date(wanted, [(self._uncommitted(), None), *self._steps()])
+
+    def dated_copies(self, wanted: Collection[Wording]) -> dict[Wording, Wording]:
+        """Of those that are older than the commits that were read; changes no other wording."""
+        copies = {x: Wording(x.item) for wordings in self._standing.values() for x in wordings}
+        standing = {path: [copies[x] for x in each] for path, each in self._standing.items()}
+        earlier = Timeline(self._commits, self._read, standing, self.private, self._now)
+        found = {each: copies[each] for each in wanted if each in copies}
+        earlier._date(found.values(), earlier._steps())
+        return {each: copy for each, copy in found.items() if copy.since is not None}
+
+    def _steps(self) -> list[_Step]:
+        return [(each.changes, each) for each in reversed(self._commits)]
+
+    def _date(self, wanted: Iterable[Wording], steps: Iterable[_Step]) -> None:
         undated = {*wanted}
-        steps = [(each.changes, each) for each in reversed(self._commits)]
-        for changes, commit in ((self._uncommitted(), None), *steps):
+        for changes, commit in steps:
             if any(undated.intersection(self._standing.get(each.path, ())) for each in changes):
                 came = [each for each in self._undo(changes, commit) if each in undated]
                 undated.difference_update(came)

@@ -6,10 +6,12 @@ import pytest
 
 from tests.postgres.memory.test_import_history import (
     THREE_PORTS,
+    id_of,
     port_is,
     repo,
     spans,
     sync,
+    touch,
     with_three_ports,
 )
 from tests.support.commands import done
@@ -157,3 +159,29 @@ async def test_a_deepened_clone_adds_the_older_wordings(served, repo, tmp_path) 
     repo.git("-C", str(clone), "fetch", "--quiet", "--unshallow")
     await sync(served, clone, "--restart")
     assert await spans(served) == THREE_PORTS
+
+
+@pytest.mark.parametrize("title", ["Ops", "1.0 (2019-03-05)"])
+@pytest.mark.parametrize("plain_after", [2, 3])
+async def test_what_a_plain_import_overwrote_is_restored(served, repo, plain_after, title) -> None:
+    for year in (1, 2, 3):
+        repo.commit(f"202{year}-01-01", {"ops.md": port_is(7000 + year).replace("Ops", title)})
+        if year == 1:
+            await sync(served, repo)
+        if year == plain_after:
+            await done(served, "import", str(repo))
+    for _ in range(2):
+        await sync(served, repo)
+        assert await spans(served) == THREE_PORTS
+
+
+@pytest.mark.parametrize("removal", ["delete", "forget"])
+async def test_a_removed_earlier_wording_is_not_restored(served, repo, removal: str) -> None:
+    repo.commit("2021-01-01", {"ops.md": port_is(7001)})
+    (repo.folder / "ops.md").write_text(port_is(7002))
+    touch(repo.folder / "ops.md", "2022-01-01")
+    await sync(served, repo)
+    await done(served, removal, await id_of(served, "7001"), "--yes")
+    repo.commit("2023-01-01", {})
+    await sync(served, repo)
+    assert await times(served) == [("7002", "2022-01-01", None)]

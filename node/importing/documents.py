@@ -16,6 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
+from node.importing.arrivals import Arrivals
 from node.importing.destination import Destination, NotAllowed, StoredText
 from node.importing.git_log import Commit, GitError, Repository
 from node.importing.origins import Origin, names_in_source_ids, trail_of
@@ -89,7 +90,8 @@ class Documents:
         for source in self.existing if undated else ():
             try:
                 if repository := Repository.of(source):
-                    with self.timeline(repository, repository.commits(), source) as timeline:
+                    commits = Arrivals(repository, self.sources).add_to(repository.commits())
+                    with self.timeline(repository, commits, source) as timeline:
                         timeline.date(undated)
             except GitError as error:
                 self.notes.append(

@@ -82,10 +82,29 @@ class Repository:
 
     def commits_among(self, hashes: Collection[str]) -> list[Commit]:
         """Those that git still has, on any branch or none. Raises GitError."""
+        return self._log_of(hashes, "--", self._pathspec)
+
+    def renames_in(self, hashes: Collection[str]) -> list[Commit]:
+        """Those of the commits that renamed files, with only these changes. Raises GitError."""
+        return self._log_of(hashes, "--diff-filter=R")
+
+    def commits_before(self, commit: str, paths: Iterable[Path]) -> list[Commit]:
+        """Those that changed these files; a rename removes one and adds one. Raises GitError."""
+        names = [f":(literal){each.relative_to(self.folder)}" for each in paths]
+        # Git reads a name from each line, and there may be too many for the command line.
+        lines = [f"{commit}^", "--", *(name for name in names if "\n" not in name)]
+        return self._log("--no-renames", "--stdin", given=_lines(lines))
+
+    def whole(self) -> Repository:
+        """All of the repository. Raises GitError."""
+        way_up = self._ask("rev-parse", "--show-cdup") or b""
+        return Repository(self.folder / os.fsdecode(way_up.strip()))
+
+    def _log_of(self, hashes: Collection[str], *arguments: str) -> list[Commit]:
         if not hashes:
             return []
         options = ("--no-walk", "--ignore-missing", "--stdin")
-        return self._log(*options, "--", self._pathspec, given=_lines(hashes))
+        return self._log(*options, *arguments, given=_lines(hashes))
 
     def _log(self, *arguments: str, given: bytes = b"") -> list[Commit]:
         log = self._ask(*_LOG, *arguments, given=given) or b""
@@ -175,7 +194,7 @@ class Repository:
 
 
 def _lines(texts: Iterable[str]) -> bytes:
-    return "".join(f"{each}\n" for each in texts).encode()
+    return os.fsencode("".join(f"{each}\n" for each in texts))
 
 
 def _commit(name: bytes, fields: Iterator[bytes], parent: Commit | None) -> Commit:

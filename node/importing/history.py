@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
+from node.importing.arrivals import Arrivals
 from node.importing.branches import Line
 from node.importing.commit_messages import commit_item, stored_commits
 from node.importing.destination import StoredText
@@ -47,7 +48,7 @@ class History:
         """
         self.commits: list[ImportItem] = []
         self.private_files: set[Path] = set()
-        """The files that were private or that git has come to ignore, and are not shared files now."""
+        """The files that were private or that git has come to ignore, unless they are shared."""
         self._documents = documents
         self._destination = documents.destination
         self._past: list[Wording] = []
@@ -84,9 +85,12 @@ class History:
         line = Line(repository, stored, documents.now)
         commits = line.commits
         known = 0 if restart else line.known
-        timeline = self._open_logs.enter_context(documents.timeline(repository, commits, source))
+        extended = Arrivals(repository, documents.sources).add_to(commits)
+        hashes = [each.hash for each in extended]
+        extended_known = hashes.index(commits[known - 1].hash) + 1 if known else 0
+        timeline = self._open_logs.enter_context(documents.timeline(repository, extended, source))
         timeline.private |= repository.ignored_among(paths_of(commits))
-        timeline.read_after(known)
+        timeline.read_after(extended_known)
         self._past += timeline.past
         root = source.resolve()
         present = [x for x in documents.present if x.item.file and x.item.file.is_relative_to(root)]

@@ -16,6 +16,7 @@ from tests.postgres.memory.test_import_history import (
 )
 from tests.support.commands import done
 from tests.support.memory_calls import stored
+from tests.support.repositories import Repo
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "repo", "served"]
@@ -185,3 +186,43 @@ async def test_a_removed_earlier_wording_is_not_restored(served, repo, removal: 
     repo.commit("2023-01-01", {})
     await sync(served, repo)
     assert await times(served) == [("7002", "2022-01-01", None)]
+
+
+def with_moved_folder(repo: Repo) -> Repo:
+    """`ops.md` moves twice, and comes to `docs` on 2022-06-01."""
+    repo.commit("2019-01-01", {"notes/ops.md": "Another file had this name"})
+    repo.commit("2020-01-01", {"notes/ops.md": None, "docs/shelf.md": "It is oak"})
+    repo.commit("2021-01-01", {"notes/ops.md": port_is(7001), "notes/pay.md": "It stays outside"})
+    repo.commit("2021-06-01", {"notes/ops.md": None, "doc/ops.md": port_is(7001)})
+    repo.commit("2022-01-01", {"doc/ops.md": port_is(7002)})
+    repo.commit("2022-03-01", {"docs/.keep": ""})
+    repo.commit("2022-06-01", {"doc/ops.md": None, "docs/ops.md": port_is(7002)})
+    return repo
+
+
+@pytest.mark.parametrize("in_steps", [False, True])
+async def test_a_file_brings_its_past_into_the_folder(served, repo, in_steps: bool) -> None:
+    docs = with_moved_folder(repo).folder / "docs"
+    if in_steps:
+        repo.git("switch", "--quiet", "--detach", "HEAD~")
+        await sync(served, docs)
+        repo.git("switch", "--quiet", "main")
+    repo.commit("2023-01-01", {"docs/ops.md": port_is(7003)})
+    await sync(served, docs)
+    assert await spans(served) == [("oak", "2020-01-01", None, None), *THREE_PORTS]
+    assert len(await current_messages(served)) == 4
+    await assert_restart_changes_nothing(served, docs)
+
+
+async def test_a_plain_import_dates_a_moved_file_by_its_old_path(served, repo) -> None:
+    await done(served, "import", str(with_moved_folder(repo).folder / "docs/ops.md"))
+    assert await times(served) == [("7002", "2022-01-01", None)]
+
+
+@pytest.mark.parametrize("old", [".drafts/ops.md", "local/ops.md"])
+async def test_a_hidden_or_ignored_path_gives_no_past(served: Edge, repo: Repo, old: str) -> None:
+    repo.commit("2021-01-01", {old: port_is(7001)})
+    repo.commit("2022-01-01", {old: port_is(7002)})
+    repo.commit("2023-01-01", {old: None, "docs/ops.md": port_is(7002), ".gitignore": "local/"})
+    await sync(served, repo.folder / "docs")
+    assert await times(served) == [("7002", "2023-01-01", None)]

@@ -11,9 +11,13 @@ from typing import Final
 
 from storage.content import field_digest
 from storage.model import PAST, Memory
+from storage.text.sentences import split_sentences
 
 COMMIT: Final = "commit"
 """The type and the source type of a commit message."""
+MIN_SENTENCE_CHARS: Final = 20
+"""A shorter sentence can stand in unrelated sections."""
+_BLOCK_BREAK: Final = re.compile(r"\n[ \t]*(?:\n|[-*+|] |\d{1,3}[.)] )|\A[-*+|] ")
 _MAX_SOURCE_ID_CHARS: Final = 256
 _PAST_START: Final = re.compile(rf"{PAST}[0-9a-f]{{16}}:")
 
@@ -47,6 +51,13 @@ def without_headings(content: str, section: str | None) -> str:
 def text_of(content: str, metadata: str | None) -> str:
     """As `without_headings`, for a memory's metadata."""
     return without_headings(content, "section" if '"section"' in (metadata or "") else None)
+
+
+def sentences_of(content: str, metadata: str | None) -> set[str]:
+    """The telling sentences and list items of a section, however its lines are wrapped."""
+    blocks = _BLOCK_BREAK.split(text_of(content, metadata))
+    sentences = (each for block in blocks for each in split_sentences(" ".join(block.split())))
+    return {each for each in sentences if len(each) >= MIN_SENTENCE_CHARS}
 
 
 def is_past(source_id: str | None) -> bool:

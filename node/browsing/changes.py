@@ -66,7 +66,7 @@ def difference(old: Sequence[Memory], new: Sequence[Memory]) -> list[str]:
 
 def _section(memory: Memory) -> object:
     heading, _ = heading_and_body(memory)
-    return heading or memory.id
+    return memory.agent_id, heading or memory.id
 
 
 def _body(parts: Sequence[Memory]) -> str:

@@ -28,7 +28,9 @@ async def with_stored_name(context: IndexContext, agent: AgentProfile, filters: 
         return filters
     viewer = context.agents.viewer(agent)
     now = context.now()
-    here = Filters(repository=filters.repository, unassigned=filters.unassigned)
+    here = Filters(
+        agents=filters.agents, repository=filters.repository, unassigned=filters.unassigned
+    )
     namesakes = await context.db.read_committed(
         browsing.files_named, viewer, now, name.split("/")[-1], replace(here, as_of=filters.as_of)
     )

@@ -50,6 +50,11 @@ class Destination(ABC):
         self.owner = owner
         self.line_fields = line_fields
 
+    @property
+    def scrubs(self) -> bool:
+        """False with `--no-scrub`."""
+        return bool(self.line_fields.get("scrub", True))
+
     @abstractmethod
     def call(self, operation: str, fields: Mapping[str, Any]) -> Any:
         """Run an operation and return its JSON. Raises NotAllowed, and the transport's errors."""
@@ -73,8 +78,10 @@ class Destination(ABC):
             if (after := page["next"]) is None:
                 return
 
+    def make_private(self, memory_id: str) -> None:
+        self.call("modify", {**self.owner, "id": memory_id, "visibility": "private"})
+
     def place(self, placements: Iterable[Mapping[str, Any]]) -> None:
         """Move or end memories; see `place_imported`."""
-        scrub = self.line_fields.get("scrub", True)
         for batch in batched(placements, PLACEMENTS, strict=False):
-            self.call("place_imported", {**self.owner, "memories": batch, "scrub": scrub})
+            self.call("place_imported", {**self.owner, "memories": batch, "scrub": self.scrubs})

@@ -20,6 +20,7 @@ from node.importing.destination import Destination, NotAllowed, StoredText
 from node.importing.git_log import Commit, GitError, Repository
 from node.importing.origins import Origin, names_in_source_ids, trail_of
 from node.importing.parsers.times import iso
+from node.importing.secret_sections import with_secrets_marked
 from node.importing.sources import (
     MAX_PREVIOUS,
     Findings,
@@ -78,6 +79,7 @@ class Documents:
         self.gone: list[Wording] = []
         """The stored wordings whose text the documents no longer have."""
         self.commit_memories: list[StoredText] = []
+        self._stored: list[Wording] = []
 
     def prepare(self, *, is_dry_run: bool) -> None:
         """Date the lines and move the memories, for an import without history."""
@@ -102,7 +104,7 @@ class Documents:
 
     def compare(self, *, with_commits: bool = False) -> None:
         """Find the memory of each present section whose text the node has already."""
-        stored = []
+        stored = self._stored
         names = names_in_source_ids(self.sources)
         for memory in self.destination.stored(names, commits=with_commits):
             if not self._on_disk.has(memory):
@@ -128,6 +130,22 @@ class Documents:
         for old, new in self.moved:
             earlier = [old.source_id, *new.item.body["previous_source_ids"]]
             new.item.body["previous_source_ids"] = earlier[:MAX_PREVIOUS]
+
+    def ids_with_secrets(self) -> set[str]:
+        """Of the wordings that are gone, those that would keep a secret if they were scrubbed."""
+        trails = {each.item.trail for each in self.gone} if self.destination.scrubs else set()
+        by_trail: dict[str, list[Wording]] = defaultdict(list)
+        for each in sorted(self._stored, key=lambda each: each.item.body["position"] or 0):
+            if each.item.trail in trails:
+                by_trail[each.item.trail].append(each)
+        gone = {*self.gone}
+        found = set()
+        for wordings in by_trail.values():
+            items = with_secrets_marked([each.item for each in wordings])
+            for each, item in zip(wordings, items, strict=True):
+                if item.keeps_secret and each in gone and each.memory is not None:
+                    found.add(each.memory.id)
+        return found
 
     def _has_left(self, stored: Wording) -> bool:
         """Whether its file is gone or was read, so that an equal text is no mere copy."""
@@ -167,7 +185,10 @@ class Documents:
                 copy = Path(folder, *path.parts[-3:])  # a daily note's folders may have its date
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 copy.write_bytes(read_blob(blob))
-                return read_version(copy, path, name, self.extras, self._options, self.findings)
+                version = read_version(copy, path, name, self.extras, self._options, self.findings)
+                if self.destination.scrubs:
+                    return version._replace(sections=with_secrets_marked(version.sections))
+                return version
 
             yield Timeline(changes, read, present, private, self.now)
 

@@ -28,6 +28,7 @@ from node.importing.wordings import Pairing, Wording
 from storage.sections import past_source_id
 
 SHALLOW: Final = "left out: the commits that this shallow clone lacks; see `git fetch --unshallow`"
+WITH_SECRET: Final = "left out: earlier wordings with a secret that cannot be cut out of their text"
 _OF_PRESENT_ONLY: Final = ("worded_at", "keeps_past", "held_from")
 
 
@@ -58,6 +59,9 @@ class History:
         self._add_stored_wordings()
         self._settle_times()
         self._date_lines()
+        for each in self._past:
+            if each.item.keeps_secret and _is_new(each):
+                documents.notes.append((WITH_SECRET, each.item.place))
 
     @property
     def removed_ids(self) -> set[str]:
@@ -217,6 +221,7 @@ class History:
         for failure in self._of_moves.failures:
             summary.fail(**failure)
         stale_ids = {each.id for each in stale}
+        with_secrets = self._documents.ids_with_secrets() - confirmed.ids
         earlier: dict[Wording | None, list[Wording]] = defaultdict(list)
         for each in self._past:
             earlier[each.successor].append(each)
@@ -227,7 +232,7 @@ class History:
             for each in wave:
                 if each.memory is not None:
                     each.id = each.memory.id
-                elif each.successor is not None and self._is_recorded(each):
+                elif each.successor is not None and self._is_skipped(each):
                     each.id = each.successor.id
             later = wave
 
@@ -237,7 +242,13 @@ class History:
         ended = (*others, *self._dropped_commits)
         self._destination.place({"id": each.id, "superseded_at": now} for each in ended)
         summary.earlier += len(others)
+        for each in with_secrets:
+            self._destination.make_private(each)
         summary.commits += sum(map(_was_stored, self._send(self.commits, summary)))
+
+    def _is_skipped(self, wording: Wording) -> bool:
+        """Whether it is not stored, although the wordings before it are."""
+        return self._is_recorded(wording) or (wording.item.keeps_secret and _is_new(wording))
 
     def _is_recorded(self, wording: Wording) -> bool:
         until = self._recorded_until.get(wording)
@@ -245,7 +256,7 @@ class History:
 
     def _is_to_store(self, wording: Wording) -> bool:
         is_left_out = wording.successor is not None and wording.successor.id is None
-        return _is_new(wording) and not is_left_out and not self._is_recorded(wording)
+        return _is_new(wording) and not is_left_out and not self._is_skipped(wording)
 
     def _end(self, wordings: Sequence[Wording], summary: Summary) -> None:
         """End the memories that the node had as current."""

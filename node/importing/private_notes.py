@@ -18,7 +18,7 @@ def hide_earlier_sections(destination: Destination, trails: Collection[str]) -> 
         return
     stored = destination.stored([f"@{trail}" for trail in trails], past=True)
     for memory in [each for each in stored if _is_left_over(each, trails)]:
-        destination.call("modify", {**destination.owner, "id": memory.id, "visibility": "private"})
+        destination.make_private(memory.id)
 
 
 def _is_left_over(memory: StoredText, trails: Collection[str]) -> bool:

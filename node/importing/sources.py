@@ -61,6 +61,7 @@ class ImportItem:
     trail: str = field(default="", compare=False)  # identifies its file; see `origins`
     file: Path | None = field(default=None, compare=False)  # resolved; only for a section
     heading_date: datetime | None = field(default=None, compare=False)
+    keeps_secret: bool = field(default=False, compare=False)  # see `secret_sections`
 
 
 @dataclass(frozen=True, slots=True)

@@ -103,12 +103,17 @@ class Pairing:
         def new_place(old: Wording) -> tuple[str, str]:
             return renamed.get(old.item.trail, old.item.trail), key_of(old.source_id)
 
-        return self.by(place, new_place) + self._take(self._similar())
+        # The parts of a long section are numbered, so a new paragraph shifts the later ones.
+        in_place = self.by(place, new_place)
+        self.old += [old for old, new in in_place if not _are_similar(old, new)]
+        self.new += [new for old, new in in_place if not _are_similar(old, new)]
+        edited = [pair for pair in in_place if _are_similar(*pair)]
+        return edited + self._take(self._similar()) + self.by(place, new_place)
 
     def _similar(self) -> Iterator[tuple[Wording, Wording]]:
         if len(self.old) * len(self.new) > MAX_COMPARISONS:
             return
-        words = {each: {*re.findall(r"\w+", each.text.casefold())} for each in self.old + self.new}
+        words = {each: _words(each) for each in self.old + self.new}
         scored = [
             (share, old, new)
             for old in self.old
@@ -141,6 +146,14 @@ def link(gone: Sequence[Wording], came: Sequence[Wording], renamed: Mapping[str,
 
 def _last_heading(wording: Wording) -> str:
     return (wording.section or "").rpartition(" > ")[2]
+
+
+def _words(wording: Wording) -> set[str]:
+    return {*re.findall(r"\w+", wording.text.casefold())}
+
+
+def _are_similar(old: Wording, new: Wording) -> bool:
+    return _shared(_words(old), _words(new)) >= SIMILAR
 
 
 def _shared(first: set[str], second: set[str]) -> float:

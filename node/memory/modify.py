@@ -415,13 +415,18 @@ def _would_undo_edit(old: Memory, text: str, last_digest: bytes) -> bool:
     return field_digest(without_file_name) == last_digest != field_digest(old.content)
 
 
+def tags_beyond_file(row: Memory, last: Mapping[str, bytes]) -> tuple[str, ...]:
+    """The tags after those that its file gave it; `last` are the parts of its source digest."""
+    starts = (row.tags[:count] for count in range(len(row.tags) + 1))
+    of_file = next((x for x in starts if field_digest(json.dumps(x)) == last.get("file_tags")), ())
+    return row.tags[len(of_file) :]
+
+
 def _following_file(
     old: Memory, given: Draft, changes: Changes, last: Mapping[str, bytes]
 ) -> Changes:
     """A file also takes back a tag, a pin or metadata. Tags that it never gave stay."""
-    starts = (old.tags[:count] for count in range(len(old.tags) + 1))
-    before = next((x for x in starts if field_digest(json.dumps(x)) == last.get("file_tags")), ())
-    tags = tuple(dict.fromkeys((*given.tags, *old.tags[len(before) :])))
+    tags = tuple(dict.fromkeys((*given.tags, *tags_beyond_file(old, last))))
     return replace(
         changes,
         type=given.type if given.type not in (old.type, DEFAULT_TYPE) else None,

@@ -62,8 +62,9 @@ async def undelete_derived(tx: Tx, context: WriteContext, source: Memory, *, act
     Works level by level, since a summary can return only after the claims that it was made of.
     Restricted ones will return when their restriction is lifted.
     """
-    sources = [source]
-    while ids := await _returning_with(tx, context, sources):
+    ids = await _returning_with(tx, context, [source])
+    ids += [*{*await imported.deleted_for_sentences_of(tx, source)} - {*ids}]
+    while ids:
         sources = []
         rows = await memories.by_ids(tx, ids, lock=True)
         restricted = await restrictions.among(tx, ids)
@@ -73,6 +74,7 @@ async def undelete_derived(tx: Tx, context: WriteContext, source: Memory, *, act
                 continue
             if await undelete_row(tx, context, row, actor=actor, reason=SOURCE_RECOVERED):
                 sources.append(row)
+        ids = await _returning_with(tx, context, sources)
 
 
 async def _returning_with(tx: Tx, context: WriteContext, rows: Sequence[Memory]) -> list[MemoryId]:

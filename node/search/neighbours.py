@@ -48,7 +48,9 @@ async def _read_neighbours(
     now = context.now()
     metadata = query.filters.metadata
     memories = [hit.memory for hit in found.hits]
-    in_sequences = await memory_lists.around(tx, memories, distance, viewer, now, metadata)
+    in_sequences = await memory_lists.around(
+        tx, memories, distance, viewer, now, metadata, query.as_of
+    )
     rows = {row.id: row for each in in_sequences for row in each}
     sides = list(map(_by_position, memories, in_sequences))
 
@@ -130,4 +132,4 @@ def _shown(
     turns: Iterable[Memory | OutlinedTurn], rows: dict[MemoryId, Memory], as_of: datetime | None
 ) -> list[Memory]:
     found = [rows[each.id] for each in turns if each.id in rows]
-    return [row for row in found if as_of is None or to_ms(row.created_at) <= to_ms(as_of)]
+    return [row for row in found if as_of is None or to_ms(row.began_at) <= to_ms(as_of)]

@@ -12,6 +12,7 @@ from typing import Any, Final
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
+from mnemesh import private_text
 from node.importing.parsers import signal
 from node.importing.parsers.front_matter import read_front_matter
 from node.importing.parsers.piece import Fault, ReadResult, SourceFile
@@ -180,7 +181,8 @@ def line_of(token: Token) -> int:
 
 def _is_invisible(token: Token) -> bool:
     """Whether a token is a horizontal rule, or HTML without text such as a comment."""
-    is_html = token.type == "html_block"
+    # A `<private>` tag stays, so that scrubbing can find what it hides.
+    is_html = token.type == "html_block" and not re.search(private_text.TAG, token.content)
     return token.type == "hr" or (is_html and not _TAGS.sub(r"\1", token.content).strip())
 
 

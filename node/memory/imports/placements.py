@@ -21,7 +21,7 @@ from node.memory.superseding import marks
 from node.memory.writing.drafts import Draft
 from storage.content import normal_label
 from storage.errors import NotFound, StateConflict
-from storage.model import Memory, MemoryId
+from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
 from storage.rows.memory import imported, memories
 from storage.rows.memory.corrections import Mark
@@ -52,7 +52,8 @@ async def place(
     """Change the owner's memories in one transaction, so that they can exchange source ids.
 
     Returns how many there were; others are skipped. With `scrubs`, those that end lose their
-    credentials. Raises NotFound for a successor that is not the owner's, and as `modify`.
+    credentials, or become private if their metadata has one. Raises NotFound for a successor that
+    is not the owner's, and as `modify`.
     """
     if not placements:
         return 0
@@ -62,14 +63,16 @@ async def place(
 
     async def work(tx: Tx) -> list[Changed]:
         rows = _owned(owner, await memories.lock_live(tx, [*by_id]))
-        rows = [row for row in rows if not (row.is_ended and is_past(row.source_id))]
+        ended = await imported.ended_among(tx, [row.id for row in rows])
+        rows = [row for row in rows if row.id not in ended]
         await _check_successors(tx, owner, placements)
         wanted = {row.id: _source_id(row, by_id[row.id]) for row in rows}
         taken = {*wanted.values()}
         in_the_way = [x.id for x in rows if x.source_id in taken and x.source_id != wanted[x.id]]
         await imported.release_source_ids(tx, in_the_way)
         return [
-            await _place(tx, context, row, by_id[row.id], texts.get(row.id), actor) for row in rows
+            await _place(tx, context, row, by_id[row.id], texts.get(row.id), actor, scrubs=scrubs)
+            for row in rows
         ]
 
     agent_id, _, user_id = owner
@@ -111,7 +114,14 @@ def _source_id(row: Memory, placement: Placement) -> str:
 
 
 async def _place(
-    tx: Tx, context: WriteContext, old: Memory, given: Placement, text: NewText | None, actor: str
+    tx: Tx,
+    context: WriteContext,
+    old: Memory,
+    given: Placement,
+    text: NewText | None,
+    actor: str,
+    *,
+    scrubs: bool = False,
 ) -> Changed:
     key = SourceKey(
         _source_id(old, given), old.source_type, old.who, old.scope_label, old.visibility
@@ -119,6 +129,8 @@ async def _place(
     changes = Changes(
         source=key, position=given.position, created_at=given.created_at, held_from=given.held_from
     )
+    if scrubs and given.superseded_at is not None and _shares_secret_metadata(old):
+        changes = replace(changes, visibility=Visibility.PRIVATE)
     changed = Changed(old)
     try:
         changed = await change_row(tx, context, old, changes, text, actor)
@@ -133,6 +145,11 @@ async def _place(
         mark = Mark(given.superseded_by or old.id, since)
         await marks.end(tx, context, [changed.memory], mark, actor)
     return changed
+
+
+def _shares_secret_metadata(row: Memory) -> bool:
+    metadata = row.metadata or ""
+    return row.visibility is Visibility.GLOBAL and scrub(metadata) != metadata
 
 
 async def end_copies(context: WriteContext, drafts: Sequence[Draft]) -> None:

@@ -45,7 +45,7 @@ from node.memory.operations.results import ChangedMemory, HitInfo, changed_memor
 from node.memory.reads import present_ids
 from node.memory.writing.queued_writes import mark_filters
 from node.search import recall as searching
-from node.search.operations.recall import OwnFilters, recall, resolve_filters
+from node.search.operations.recall import OwnFilters, recall, resolve_own_filters
 from node.search.query import MAX_QUERY_CHARACTERS, RecallQuery
 from node.search.recall import RecallResult
 from storage.errors import InvalidInput
@@ -276,7 +276,7 @@ async def _delete_matching(
         _check_exclusive(given, "query")
         return await _candidates(call, agent, given.query)
     _check_exclusive(given, "filters")
-    wanted = resolve_filters(call, agent, given.filters or OwnFilters())
+    wanted = await resolve_own_filters(call, agent, given.filters)
     context = call.services.writing
     if given.dry_run:
         call.spend("recall")

@@ -38,6 +38,7 @@ from node.knowledge import imported_lines
 from node.knowledge.remember_facts import check_hints
 from node.memory.context import WriteContext
 from node.memory.forget import forget
+from node.memory.imports.carrying_over import carry_over
 from node.memory.imports.decisions import ImportPlan, plan_import
 from node.memory.imports.earlier_imports import Earlier
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
@@ -96,6 +97,7 @@ from storage.rows.knowledge import related
 from storage.rows.knowledge.related import Related
 from storage.rows.maintenance.cohorts import Labels
 from storage.rows.memory import imported, revisions
+from storage.rows.memory.imported import Imported
 from storage.rows.memory.new_memories import SourceState
 from storage.rows.memory.sessions import SessionKey
 from storage.sections import is_past, past_source_id
@@ -482,6 +484,8 @@ async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
     known = await unchanged_sections(context, plan.drafts, plan.in_place)
     outcomes = await plan.outcomes(partial(imported_lines.store_memories, context), known)
     await _place_each(context, drafts, _corrected_ends(context, plan, outcomes))
+    if successors := _successors(plan, outcomes):
+        await carry_over(context, successors, drafts[0].actor)
     await _count_from_now(call, drafts, outcomes)
     if any(each.exported for each in drafts):
         await replacement.adopt(context)
@@ -496,6 +500,15 @@ def _set_aside(plan: ImportPlan) -> dict[int, Placement]:
         at: Placement(row.id, past_source_id(row.key.source_id or "", row.id.hex()))
         for at, row in plan.set_aside.items()
     }
+
+
+def _successors(plan: ImportPlan, outcomes: Sequence[Outcome]) -> list[tuple[Imported, Memory]]:
+    """Each memory that was set aside, with that of its new wording."""
+    return [
+        (row, done.memory)
+        for at, row in plan.set_aside.items()
+        if isinstance(done := outcomes[at], RememberResult)
+    ]
 
 
 def _corrected_ends(

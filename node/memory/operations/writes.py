@@ -73,7 +73,7 @@ from node.memory.writing.remember import (
 )
 from node.memory.writing.scrubbing import Said, place_of
 from node.memory.writing.writer import RememberResult
-from node.search.operations.recall import OwnFilters, resolve_filters
+from node.search.operations.recall import OwnFilters, resolve_own_filters
 from node.validation import field_error, validation_message
 from storage.conversations import TURN
 from storage.errors import ContentTooLarge, InvalidInput, MnemeshError
@@ -752,7 +752,7 @@ async def modify(call: Call, given: ModifyInput) -> Modified | int:
     return await modify_matching(
         context,
         agent,
-        resolve_filters(call, agent, given.filters or OwnFilters()),
+        await resolve_own_filters(call, agent, given.filters),
         changes,
         actor=actor,
         check=lambda: call.current(agent.id),

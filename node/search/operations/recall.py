@@ -314,6 +314,14 @@ async def search(call: Call, given: SearchQuery) -> Recalled:
     return _recalled(call, wanted, found)
 
 
+async def resolve_own_filters(call: Call, agent: AgentProfile, given: OwnFilters | None) -> Filters:
+    """As `resolve_filters`; a plain file name stands for one of the agent's own files."""
+    filters = resolve_filters(call, agent, given or OwnFilters())
+    own = replace(filters, agents=frozenset([agent.id]))
+    found = await plain_names.with_stored_name(call.services.index, agent, own)
+    return replace(filters, sequence=found.sequence)
+
+
 def resolve_filters(call: Call, agent: AgentProfile, given: OwnFilters) -> Filters:
     """The filters of an agent's request with ids instead of names.
 

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
-from collections.abc import Collection, Sequence
-from datetime import datetime
-from typing import Final
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Any, Final
 
 import msgspec
 
 from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.sections import may_have_past
+from storage.sections import is_past, may_have_past, sentences_of
 
 SQL = load("imported")
 PAGE: Final = 1_000
+_NO_END: Final = datetime.max.replace(tzinfo=UTC)
 
 
 class SourceKey(msgspec.Struct, frozen=True):
@@ -74,6 +77,19 @@ class Hidden(msgspec.Struct, frozen=True):
     texts: list[str]  # the present one, then earlier ones
 
 
+class _Past(msgspec.Struct, frozen=True):
+    """An earlier wording."""
+
+    id: MemoryId
+    agent_id: AgentId
+    user_id: str | None
+    content: str
+    metadata: str | None
+    visibility: str
+    superseded_at: datetime
+    may_return: bool  # it was deleted with a section, and its successor is not deleted
+
+
 async def by_source_ids(tx: Tx, agent_id: AgentId, source_ids: Collection[str]) -> list[Imported]:
     """The agent's live memories with these source ids, oldest first."""
     rows = await tx.fetch(SQL.by_source_ids, agent_id=agent_id, source_ids=list(source_ids))
@@ -128,15 +144,84 @@ async def listed(
 
 
 async def earlier_wordings(tx: Tx, rows: Sequence[Memory]) -> list[MemoryId]:
-    """The earlier wordings of sections, deleted ones too; some may be among `rows`."""
-    ids = [row.id for row in rows if may_have_past(row)]
-    return [row["id"] for row in await tx.fetch(SQL.earlier_wordings, ids=ids)] if ids else []
+    """The earlier wordings of sections, deleted ones too; some may be among `rows`.
+
+    They are those that led to one of the sections, and those that had one of its sentences.
+    """
+    sections = [row for row in rows if may_have_past(row)]
+    if not sections:
+        return []
+    quoting = {each.id for each in await _with_sentences_of(tx, sections)}
+    found = await tx.fetch(SQL.earlier_wordings, ids=[*quoting, *(row.id for row in sections)])
+    return sorted(quoting | {row["id"] for row in found})
 
 
 async def wordings_deleted_with(tx: Tx, rows: Sequence[Memory]) -> list[MemoryId]:
     """The wordings directly before `rows` that were deleted only because those were."""
     ids = [row.id for row in rows if may_have_past(row)]
     return [row["id"] for row in await tx.fetch(SQL.wordings_deleted_with, ids=ids)] if ids else []
+
+
+async def deleted_for_sentences_of(tx: Tx, row: Memory) -> list[MemoryId]:
+    """The wordings that were deleted only because they had a sentence of this section."""
+    found = await _with_sentences_of(tx, [row]) if may_have_past(row) else []
+    return [each.id for each in found if each.may_return]
+
+
+async def _with_sentences_of(tx: Tx, sections: Sequence[Memory]) -> list[_Past]:
+    """The wordings that had a sentence of a later section, which no other section has now.
+
+    No chain of successors leads from them to it if the section was split off, or was away a while.
+    """
+    rows = await tx.fetch(SQL.past_of_owners, agent_ids=[*{row.agent_id for row in sections}])
+    found = []
+    for owner in {(row.agent_id, row.user_id) for row in sections} if rows else ():
+        own = [row for row in sections if (row.agent_id, row.user_id) == owner]
+        past = [_Past(**row) for row in rows if (row["agent_id"], row["user_id"]) == owner]
+        shared = await asyncio.to_thread(_shared_sentences, own, past)
+        if shared:
+            ids = [row.id for row in own]
+            others = await tx.fetch(
+                SQL.present_sections, agent_id=owner[0], user_id=owner[1], ids=ids
+            )
+            staying = await asyncio.to_thread(_sentences_by_visibility, others)
+            found += [
+                each
+                for each, sentences in shared
+                if sentences - staying["global"] - staying[each.visibility]
+            ]
+    return found
+
+
+def _shared_sentences(
+    sections: Sequence[Memory], past: Sequence[_Past]
+) -> list[tuple[_Past, set[str]]]:
+    """Each wording with the sentences that it shares with sections that ended no earlier."""
+    ends: dict[str, datetime] = {}
+    for row in sections:
+        end = row.superseded_at if row.superseded_at and is_past(row.source_id) else _NO_END
+        for sentence in sentences_of(row.content, row.metadata):
+            ends[sentence] = max(end, ends.get(sentence, end))
+    ids = {row.id for row in sections}
+    found = []
+    for each in past:
+        common = sentences_of(each.content, each.metadata) & ends.keys()
+        shared = {sentence for sentence in common if each.superseded_at <= ends[sentence]}
+        if shared and each.id not in ids:
+            found.append((each, shared))
+    return found
+
+
+def _sentences_by_visibility(rows: Sequence[Mapping[str, Any]]) -> dict[str, set[str]]:
+    found: dict[str, set[str]] = defaultdict(set)
+    for row in rows:
+        found[row["visibility"]] |= sentences_of(row["content"], row["metadata"])
+    return found
+
+
+async def ended_among(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
+    """Those of the memories that have ended as earlier wordings."""
+    return {row["id"] for row in await tx.fetch(SQL.ended_among, ids=list(ids))}
 
 
 async def restate(tx: Tx, ids: Sequence[MemoryId], now: datetime) -> None:

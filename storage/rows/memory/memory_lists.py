@@ -76,12 +76,13 @@ async def around(
     viewer: Viewer,
     now: datetime,
     metadata: str | None = None,
+    as_of: datetime | None = None,
 ) -> list[list[Memory]]:
     """For each memory its visible neighbours up to `distance` positions away, in their order.
 
     `found` are residents, entries of the in-memory index. Neighbours have the same agent, project,
     scope label (free text) and sequence (conversation or file), and at most 16 KiB of text. They
-    satisfy the conditions `metadata`.
+    satisfy the conditions `metadata`, and held at `as_of` or are current.
     """
     details = [each.details or NO_DETAILS for each in found]
     rows = await tx.fetch(
@@ -95,7 +96,8 @@ async def around(
         distance=distance,
         of_metadata=metadata,
         longest=NEIGHBOUR_BYTES,
-        **viewer_arguments(viewer, now, superseded=False),
+        as_of=as_of,
+        **viewer_arguments(viewer, now, superseded=as_of is not None),
     )
     neighbours: list[list[Memory]] = [[] for _ in found]
     for row in rows:

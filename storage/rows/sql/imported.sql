@@ -97,6 +97,26 @@ SELECT id FROM memories
 WHERE superseded_by = ANY (:ids::bytea[]) AND superseded_by IS NOT NULL AND source_id LIKE 'past:%'
   AND deleted_cause = 'source';
 
+-- name: past_of_owners
+-- All earlier wordings of these agents that are not forgotten.
+SELECT m.id, m.agent_id, m.user_id, coalesce(m.original, m.content) AS content, m.metadata::text AS metadata,
+       m.visibility, m.superseded_at, coalesce(m.deleted_cause = 'source', false) AND NOT EXISTS (
+           SELECT FROM memories n WHERE n.id = m.superseded_by AND n.id <> m.id AND n.deleted_at IS NOT NULL OFFSET 0) AS may_return
+FROM (SELECT * FROM memories WHERE superseded_by IS NOT NULL OFFSET 0) m
+WHERE m.agent_id = ANY (:agent_ids::bytea[]) AND m.source_id LIKE 'past:%'
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id OFFSET 0);
+
+-- name: present_sections
+-- The texts of an owner's other present sections.
+SELECT m.content, m.metadata::text AS metadata, m.visibility FROM live_rows m
+WHERE m.agent_id = :agent_id AND m.user_id IS NOT DISTINCT FROM :user_id::text AND m.source_id LIKE '%#%'
+  AND m.source_type IS DISTINCT FROM 'commit' AND m.superseded_by IS NULL AND m.id::bytea <> ALL (:ids::bytea[]);
+
+-- name: ended_among
+-- Those of the memories that are earlier wordings for good, and not merely set aside.
+SELECT id FROM memories
+WHERE id = ANY (:ids::bytea[]) AND source_id LIKE 'past:%' AND superseded_by IS NOT NULL AND NOT corrected AND NOT replaced;
+
 -- name: restate
 -- Note that their files say this now, which retention rules count from.
 UPDATE memories SET restated_at = :now WHERE id = ANY (:ids::bytea[]);

@@ -84,6 +84,7 @@ CROSS JOIN LATERAL (
       AND m.agent_id = p.agent_id AND m.project_id IS NOT DISTINCT FROM p.project_id
       AND m.scope_label IS NOT DISTINCT FROM p.scope_label AND octet_length(m.content) <= :longest
       AND metadata_passes(m.metadata, :of_metadata::jsonb)
+      AND true_at(greatest(m.created_at, m.held_from), m.superseded_at, :as_of)
       AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
                          :all_users, :now, :with_superseded)
     ORDER BY m.position, m.first_hlc, m.id

@@ -351,6 +351,16 @@ class AgentDirectory:
         groups |= {other.id: other.policy_group for other in self.authors()}
         return frozenset(other for other, group in groups.items() if group == agent.policy_group)
 
+    def may_correct(
+        self, corrector: AgentId, author: AgentId, project_id: ProjectId | None
+    ) -> bool:
+        """False if the author reads only its group, and the corrector is not in it."""
+        project = self._access.current.projects.get(project_id or b"")
+        cards = project.cards if project else {}
+        if author not in cards or not cards[author].reads_only_group:
+            return True
+        return corrector in cards and cards[corrector].policy_group == cards[author].policy_group
+
     def viewer(self, agent: AgentProfile) -> Viewer:
         """The read permissions of an agent."""
         group: frozenset[AgentId] = frozenset()

@@ -167,6 +167,8 @@ class AgentRegistry:
         if project_id and project_id not in self._access.current.projects:
             raise NotFound("project not found")
         agent = old or AgentProfile(id=b"", name=name)
+        if agent.read_policy is ReadPolicy.GROUP and read_policy not in (None, ReadPolicy.GROUP):
+            agent = replace(agent, policy_group=None)  # or the group would read its internal notes
         agent = replace(
             agent,
             description=agent.description if description is None else description,
@@ -354,7 +356,8 @@ class AgentRegistry:
 
     async def _issue_card(self, tx: Tx, agent: AgentProfile, project_id: ProjectId) -> None:
         card = await registry.card(tx, agent.id, project_id)
-        if card is not None and card.policy_group == agent.policy_group:
+        wanted = agent.policy_group, agent.read_policy is ReadPolicy.GROUP
+        if card is not None and (card.policy_group, card.reads_only_group) == wanted:
             return
         if not await agent_cards.issue(tx, self._node, agent.id, project_id):
             raise Conflict(f"a project can have at most {registry.MAX_CARDS:,} agents per node")
@@ -368,6 +371,7 @@ class AgentRegistry:
         row = await self._node.scopes.lock(tx, Scope(ScopeKind.AGENT, agent_id))
         await self._delete_description(tx, agent_id)
         await registry.retire_agent(tx, agent_id)
+        await agent_cards.issue_missing(tx, self._node)
         await issued_tokens.revoke_of_scope(tx, row.scope_id, self._node.wall())
         tx.log_deletion("agent_retired", (agent_id, True))
 

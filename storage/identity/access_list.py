@@ -75,6 +75,8 @@ class Card:
     name: str | None = None
     """Display name, not unique."""
     policy_group: str | None = None
+    reads_only_group: bool = False
+    """So a correction from outside the group does not count for its memories."""
 
 
 class NodeEntry(Struct, frozen=True):

@@ -93,6 +93,7 @@ def open_card(wire: bytes, access: AccessList, handle_key: bytes) -> Card:
         wire=wire,
         name=None if card.name is UNSET else _checked_name(card.name),
         policy_group=None if card.group is UNSET else _checked_group(card.group),
+        reads_only_group=card.only_group is True,
     )
 
 

@@ -296,6 +296,7 @@ class AgentCard(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     # display name, not unique
     name: Annotated[str, Meta(min_length=1, max_length=MAX_CARD_NAME)] | UnsetType = UNSET
     group: Label | UnsetType = UNSET  # agents with the read policy of this group read its memories
+    only_group: bool | UnsetType = UNSET  # it has that read policy, and has not retired
 
 
 class NodeCard(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

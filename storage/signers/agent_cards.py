@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from msgspec import UNSET
+
 from storage.errors import NotHome, ScopeErased
 from storage.identity import clock, records
 from storage.identity.access_list import Card
@@ -47,7 +49,7 @@ async def issue(tx: Tx, node: LocalNode, agent_id: AgentId, project_id: ProjectI
         return False
     stamp = node.clock.now()
     public = public_bytes(key)
-    name, group = await registry.name_and_group(tx, agent_id)
+    name, group, reads_only_group = await registry.card_fields(tx, agent_id)
     body = records.AgentCard(
         public=public,
         project=project_id,
@@ -55,10 +57,21 @@ async def issue(tx: Tx, node: LocalNode, agent_id: AgentId, project_id: ProjectI
         hlc=clock.to_bytes(stamp),
         name=records.or_unset(name),
         group=records.or_unset(group),
+        only_group=True if reads_only_group else UNSET,
     )
     by_agent = records.sign_bytes(key, records.DOMAIN_CARD, records.encode(body))
     wire = records.sign_bytes(node.identity.private_key, records.DOMAIN_CARD, by_agent)
     handle = node.handle(Scope(ScopeKind.AGENT, agent_id))  # the agent's pseudonym
-    return await registry.put_card(
-        tx, Card(agent_id, handle, project_id, node.node_id, public, stamp, wire, name, group)
+    card = Card(
+        agent_id,
+        handle,
+        project_id,
+        node.node_id,
+        public,
+        stamp,
+        wire,
+        name,
+        group,
+        reads_only_group,
     )
+    return await registry.put_card(tx, card)

@@ -6,6 +6,7 @@ corrections and those in the replies with all hits.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection
 
 from gossip.cores.merge_hits import MemberReply
@@ -41,19 +42,25 @@ async def without_corrected(
     for check in checks:
         if valid_corrections:
             valid_corrections -= await check(valid_corrections)
-    corrected = {
-        (corrected_id, each.resident.project_id, each.resident.user_id)
+    claims = [
+        (corrected_id, each.resident.project_id, each.resident.user_id, each.resident.agent_id)
         for each in valid_corrections
         for corrected_id in _corrected_ids(each)
-    }
+    ]
     ids = {each.resident.id for each in records}
     if index.may_name(ids):
-        corrected |= await context.db.read_committed(corrections.claims, ids, context.now())
-    if not corrected:
+        claims += await context.db.read_committed(corrections.claims, ids, context.now())
+    if not claims:
         return own, replies
+    correctors = defaultdict(list)
+    for memory_id, project_id, user_id, agent_id in claims:
+        correctors[memory_id, project_id, user_id].append(agent_id)
 
     def is_corrected(memory: Resident) -> bool:
-        return (memory.id, memory.project_id, memory.user_id) in corrected
+        return any(
+            context.agents.may_correct(each, memory.agent_id, memory.project_id)
+            for each in correctors.get((memory.id, memory.project_id, memory.user_id), ())
+        )
 
     return (
         [hit for hit in own if not is_corrected(hit.memory)],

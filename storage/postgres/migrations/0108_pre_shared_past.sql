@@ -60,7 +60,8 @@ WHERE m.project_id IS NOT NULL AND m.visibility = 'global' AND m.deleted_at IS N
        OR (m.stated_in IS NOT NULL AND EXISTS (SELECT FROM entity_attributes a WHERE a.id = m.id AND a.holds_until IS NOT NULL)));
 
 -- The read policy `group` needs the groups of other nodes' agents.
-ALTER TABLE agent_cards ADD policy_group text;
+-- An agent that `reads_only_group` cannot be corrected from outside it.
+ALTER TABLE agent_cards ADD policy_group text, ADD reads_only_group boolean NOT NULL DEFAULT false;
 ALTER TABLE agent_cards ALTER policy_group SET STATISTICS 0;
 
 -- Conditions on metadata gain `$in` and `$nin`.

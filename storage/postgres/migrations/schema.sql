@@ -1285,7 +1285,8 @@ CREATE TABLE public.agent_cards (
     wire bytea NOT NULL,
     agent_handle public.digest32 NOT NULL,
     name text,
-    policy_group text
+    policy_group text,
+    reads_only_group boolean DEFAULT false NOT NULL
 );
 ALTER TABLE ONLY public.agent_cards ALTER COLUMN wire SET STATISTICS 0;
 ALTER TABLE ONLY public.agent_cards ALTER COLUMN name SET STATISTICS 0;

@@ -151,10 +151,14 @@ async def own_successors(tx: Tx, memory: Memory) -> list[MemoryId]:
 
 async def claims(
     tx: Tx, ids: Collection[MemoryId], now: datetime
-) -> set[tuple[MemoryId, ProjectId | None, UserId | None]]:
-    """What the corrections of any of these memories name, with their project and user."""
+) -> list[tuple[MemoryId, ProjectId | None, UserId | None, AgentId]]:
+    """What the corrections of any of these memories name, with their project, user and agent."""
     rows = await tx.fetch(SQL.claims, ids=list(ids), now=now)
-    return {(one, row["project_id"], row["user_id"]) for row in rows for one in row["corrects"]}
+    return [
+        (one, row["project_id"], row["user_id"], row["agent_id"])
+        for row in rows
+        for one in row["corrects"]
+    ]
 
 
 async def siblings(

@@ -68,10 +68,10 @@ async def agents(tx: Tx) -> list[AgentProfile]:
     ]
 
 
-async def name_and_group(tx: Tx, agent_id: AgentId) -> tuple[str | None, str | None]:
-    """The name and the policy group of an agent of this node."""
-    row = await tx.fetchrow(SQL.name_and_group, agent_id=agent_id)
-    return (row["name"], row["policy_group"]) if row else (None, None)
+async def card_fields(tx: Tx, agent_id: AgentId) -> tuple[str | None, str | None, bool]:
+    """The `name`, `policy_group` and `reads_only_group` for the card of an agent of this node."""
+    row = await tx.fetchrow(SQL.card_fields, agent_id=agent_id)
+    return (row[0], row[1], row[2]) if row else (None, None, False)
 
 
 async def put_project(tx: Tx, project: Project) -> bool:
@@ -114,6 +114,7 @@ async def put_card(tx: Tx, card: Card) -> bool:
         wire=card.wire,  # the signed bytes
         name=card.name,
         policy_group=card.policy_group,
+        reads_only_group=card.reads_only_group,
     )
     return stored is not None
 

@@ -13,8 +13,8 @@ WHERE (superseded_by IS NOT NULL AND (corrected OR replaced)) OR corrects IS NOT
 -- name: verdicts
 -- For each memory that has or had one of these ids, the present mark and the oldest successor in force; one that
 -- is older than the memory, such as a restored value of a claim, comes last. A colleague's successor
--- counts only while it is shared, and on the memory's home only if the author can read it or has retired. Of two memories
--- that name each other, the newer version wins; where marks change versions, the newer memory does.
+-- counts only while it is shared, and on the memory's home only if the author can read it or has retired. Peers know that only for a group.
+-- Of two memories that name each other, the newer version wins; where marks change versions, the newer memory does.
 -- A claim that announces a change comes into force on its date, unless it is called off first. Another plan ends at once.
 SELECT o.id, o.agent_id, EXISTS (SELECT FROM live_rows l WHERE l.id = o.id OFFSET 0) AS is_live, n.expires_at,
        o.superseded_by, o.superseded_at, o.replaced, o.corrected,
@@ -45,6 +45,11 @@ FROM memories o LEFT JOIN LATERAL (
                   WHERE a.agent_id = o.agent_id AND NOT a.retired AND NOT coalesce(a.project_id IS NOT DISTINCT FROM o.project_id AND (
                       a.read_policy = 'shared'
                       OR (a.read_policy = 'group' AND a.policy_group = coalesce(b.policy_group, card.policy_group))), false))
+                   AND NOT EXISTS (
+                  SELECT FROM agent_cards author
+                  LEFT JOIN agent_cards card ON (card.agent_id, card.project_id) = (c.agent_id, c.project_id)
+                  WHERE (author.agent_id, author.project_id) = (o.agent_id, o.project_id) AND author.reads_only_group
+                    AND author.policy_group IS DISTINCT FROM card.policy_group)
               END
         OFFSET 0
     ) c
@@ -149,7 +154,7 @@ WHERE m.id = v.id;
 
 -- name: claims
 -- The corrections in force that name any of these memories.
-SELECT c.project_id, c.user_id, c.corrects FROM live_rows c
+SELECT c.agent_id, c.project_id, c.user_id, c.corrects FROM live_rows c
 WHERE c.corrects && :ids::bytea[] AND c.corrects IS NOT NULL AND {corrects_colleagues};
 
 -- name: siblings

@@ -228,6 +228,37 @@ async def test_a_group_reads_its_members_on_other_nodes_and_nobody_else(town):
     assert await support.finds(superseded=True) == {NEW}
 
 
+async def test_only_a_member_corrects_a_memory_of_a_group_until_its_author_retires(town):
+    ann, bob = await pair(town)
+    faq = await in_group(ann, "faq", "public")
+    support = await in_group(bob, "support", "public")
+    old = await faq.says(OLD)
+    await all_find([bob], OLD)
+    await ann.says(NEW, old)
+    await all_find([ann, bob], OLD, NEW)
+    await all_find([faq, support], OLD)
+    assert await asks(support) == {OLD}
+    assert await asks(bob) == {OLD, NEW}
+
+    async with ann.node.services.registry.retiring(faq.agent):
+        pass
+    await all_find([ann, bob], NEW)
+
+
+async def test_another_read_policy_takes_an_agent_out_of_its_group(town):
+    ann, bob = await pair(town)
+    await in_group(ann, "writer", "public")
+    support = await in_group(bob, "support", "public")
+    writer = await ann.node.services.registry.put("writer", read_policy=ReadPolicy.SHARED)
+    await Member(ann.node, writer).says(OLD)
+    await all_find([bob], OLD)
+
+    async def has_left():
+        return await support.finds() == set()
+
+    await until(has_left, "the new card is known")
+
+
 async def test_a_group_asks_for_the_hits_of_its_members(town):
     ann, bob = await pair(town, replace(FAST, keep_all=0))
     faq = await in_group(ann, "faq", "public")

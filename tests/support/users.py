@@ -218,7 +218,11 @@ async def seed(edge: Edge) -> Seeded:
         "filters": [{"tags": ["home"]}, {"scope": "flat"}, {"metadata": {"floor": 2}}],
         "entities": [[harbour]],
         "content": ["The Harbour uses PostgreSQL."],
-        "memories": [[{"content": "A copy"}], [{"content": "A copy", **labels, **source}]],
+        "memories": [
+            [{"content": "A copy"}],
+            [{"content": "A copy", **labels, **source}],
+            [{"id": plain["id"], "source_id": "b.md#Moved"}],
+        ],
         "messages": [[{"role": "user", "content": "Hello"}]],
         "lines": [[exported]],
         "sequence": ["talk"],

@@ -11,7 +11,7 @@ import pytest
 from msgspec import inspect
 
 from gossip.drivers.links.channel import ChannelLimits
-from gossip.wire.messages import AclMember, Branch, Message, Presence, WalkCopy, WireHit
+from gossip.wire.messages import AclMember, Branch, Message, Presence, WalkCopy, WireEnding, WireHit
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/reference/protocol.md"
 
@@ -64,7 +64,7 @@ def test_the_page_has_every_message_with_its_tag_and_fields() -> None:
     ]
 
 
-@pytest.mark.parametrize("nested", [Presence, Branch, WalkCopy, AclMember, WireHit])
+@pytest.mark.parametrize("nested", [Presence, Branch, WalkCopy, AclMember, WireHit, WireEnding])
 def test_the_page_has_the_nested_arrays(nested: type) -> None:
     pattern = rf"^`{nested.__name__}`: (.*?)\.\n"
     (listed,) = re.findall(pattern, PAGE.read_text("utf-8"), re.M | re.S)

@@ -41,7 +41,7 @@ WORDS = {"agent", "agents", "project", "projects", "node", "nodes", "member", "p
 WORDS |= {"holder", "owner", "author", "recipient", "to", "without"}
 ONLY_NODE_IDS = re.compile(r"\^\[0-9a-f(A-F)?\]\{32\}\$")
 
-AGENT_FIELDS = {"agent", "agent_id", "to_agent"}
+AGENT_FIELDS = {"agent", "agent_id", "not_agent", "to_agent"}
 PROJECT_FIELDS = {"project", "to_project"}
 NAME_NOTHING = {"all_agents", "to_user"}
 NOWHERE = "1b4e28ba-2fa1-41d2-883f-0016d3cca427"  # the id of no memory
@@ -136,7 +136,7 @@ def parameters_of(command):
 
 def test_each_parameter_of_a_command_that_names_something_takes_any_text():
     found = [each for each in parameters_of(cli) if is_suspect(each.name)]
-    passed_on = {"agent", "agent_id", "agent_name", "project", "project_name"}
+    passed_on = {"agent", "agent_id", "agent_name", "not_agent", "project", "project_name"}
     resolved_by_member_id = {"to", "node_id", "member"}
     assert {each.name for each in found} - NAME_NOTHING == passed_on | resolved_by_member_id
     for each in found:

@@ -256,7 +256,7 @@ async def test_bad_items_are_refused_by_name_and_nothing_is_stored(edge: Edge) -
         assert answer.json()["error"] == error
     assert (await edge.post("/api/items/search", {})).json() == {"items": [], "limit": 10}
     answer = await edge.post("/api/items/search", {"filter": {"a": {"$in": [1]}}})
-    assert answer.json()["error"] == "filter has an unknown comparison"
+    assert answer.json()["error"].startswith("filter has an unknown comparison; the known ones")
 
 
 async def test_an_item_is_a_memory_for_changes_exports_and_deletions(port: Port) -> None:

@@ -494,11 +494,11 @@ async def test_the_history_of_an_erased_memory_under_a_hold_has_no_texts(world: 
     assert await world.value("SELECT max(old_content) FROM memory_history") == memory.content
 
 
-async def test_a_new_version_of_a_superseded_memory_is_not_announced(world: World) -> None:
+async def test_a_new_version_of_a_superseded_memory_is_announced(world: World) -> None:
     agent = await world.agent("a1")
     memory_id, _ = await announced(world, agent)
     await world.change(f"UPDATE memories SET superseded_by = id WHERE id = {lit(memory_id)}")
     await world.change("DELETE FROM diffs")
     await ending.soft_delete(world.context, agent, [memory_id])
     await ending.recover(world.context, agent, memory_id)
-    assert (await world.value("SELECT count(*) FROM diffs"), await outbox(world)) == (0, [])
+    assert await world.value("SELECT count(*) FROM diffs") == 1

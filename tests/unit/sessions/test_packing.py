@@ -19,7 +19,7 @@ NOON = datetime(2025, 3, 1, 12, tzinfo=UTC)
 
 
 def entry(number: int, text: str, at: datetime = NOON) -> Entry:
-    memory = SimpleNamespace(id=bytes([number]), version=1)
+    memory = SimpleNamespace(id=bytes([number]), version=1, details=None)
     return Entry("memories", [memory.id], text, "ann", at, ("talk", number), memory=memory)
 
 

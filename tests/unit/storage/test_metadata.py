@@ -90,7 +90,7 @@ def test_conditions(given: dict[str, Any], wanted: dict[str, Any], expected: boo
 
 @pytest.mark.parametrize(
     "wanted",
-    [{"a": {"$in": [1]}}, {"a": {"$gt": True}}, {"a": {"$gt": None}}, {"a": {"$gt": 1, "b": 2}}],
+    [{"a": {"$has": [1]}}, {"a": {"$gt": True}}, {"a": {"$gt": None}}, {"a": {"$gt": 1, "b": 2}}],
 )
 def test_other_comparisons_are_refused(wanted: dict[str, Any]) -> None:
     with pytest.raises(InvalidInput):

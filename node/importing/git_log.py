@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import os
 import subprocess
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import cache
@@ -51,6 +51,7 @@ class Commit(NamedTuple):
     author: str
     written_at: datetime
     landed_at: datetime  # the same, but never before that of its parent
+    committed_at: datetime  # later than `landed_at` after a rebase or an amendment
     message: str
     changes: list[Change]
 
@@ -77,7 +78,17 @@ class Repository:
         """Those that changed this part, oldest first. Raises GitError."""
         if self._ask("rev-parse", "--quiet", "--verify", "HEAD") is None:
             return []
-        log = self._ask(*_LOG, "HEAD", "--", self._pathspec) or b""
+        return self._log("HEAD", "--", self._pathspec)
+
+    def commits_among(self, hashes: Collection[str]) -> list[Commit]:
+        """Those that git still has, on any branch or none. Raises GitError."""
+        if not hashes:
+            return []
+        options = ("--no-walk", "--ignore-missing", "--stdin")
+        return self._log(*options, "--", self._pathspec, given=_lines(hashes))
+
+    def _log(self, *arguments: str, given: bytes = b"") -> list[Commit]:
+        log = self._ask(*_LOG, *arguments, given=given) or b""
         fields = iter(log.split(b"\0")[:-1])
         path_of = cache(lambda name: self.folder / os.fsdecode(name))
         commits: list[Commit] = []
@@ -87,6 +98,10 @@ class Repository:
             else:
                 commits.append(_commit(start, fields, commits[-1] if commits else None))
         return commits
+
+    def reachable(self, *revisions: str) -> set[str]:
+        """The hashes that `git rev-list` selects in the whole repository. Raises GitError."""
+        return {*(self._ask("rev-list", *revisions, "--") or b"").decode().split()}
 
     def is_shallow(self) -> bool:
         return self._ask("rev-parse", "--is-shallow-repository") == b"true\n"
@@ -159,19 +174,30 @@ class Repository:
             raise GitError(f"git cannot be run in {self.folder}: {error.strerror}") from error
 
 
+def _lines(texts: Iterable[str]) -> bytes:
+    return "".join(f"{each}\n" for each in texts).encode()
+
+
 def _commit(name: bytes, fields: Iterator[bytes], parent: Commit | None) -> Commit:
     authored, committed, author, message = (next(fields) for _ in range(4))
-    # A wrong clock must not put all later commits in the future.
-    seconds = min(int(authored or 0), int(committed or 0), int(datetime.now(UTC).timestamp()))
-    written_at = datetime.fromtimestamp(max(seconds, 0), UTC)
+    committed_at = _time(committed)
+    written_at = min(_time(authored), committed_at)
+    landed_at = max(written_at, parent.landed_at) if parent else written_at
     return Commit(
         name.decode(),
         author.decode(errors="replace"),
         written_at,
-        max(written_at, parent.landed_at) if parent else written_at,
+        landed_at,
+        max(landed_at, committed_at),
         message.decode(errors="replace").strip(),
         [],
     )
+
+
+def _time(seconds: bytes) -> datetime:
+    # A wrong clock must not put all later commits in the future.
+    capped = min(int(seconds or 0), int(datetime.now(UTC).timestamp()))
+    return datetime.fromtimestamp(max(capped, 0), UTC)
 
 
 def _change(summary: bytes, fields: Iterator[bytes], path_of: Callable[[bytes], Path]) -> Change:
@@ -184,6 +210,19 @@ def _change(summary: bytes, fields: Iterator[bytes], path_of: Callable[[bytes], 
         path,
         blob.decode() if mode.startswith(_REGULAR_FILE) else None,
     )
+
+
+def paths_of(commits: Iterable[Commit]) -> set[Path]:
+    """All that the commits have changed."""
+    return {path for each in commits for x in each.changes for path in (x.old_path, x.path)}
+
+
+def with_earlier_names(paths: Iterable[Path], commits: Sequence[Commit]) -> set[Path]:
+    """The paths, and those from which the commits have renamed their files."""
+    names = {*paths}
+    for commit in reversed(commits):
+        names |= {each.old_path for each in commit.changes if each.path in names}
+    return names
 
 
 def has_blob(file: Path, blob: str) -> bool:

@@ -10,20 +10,24 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
+from node.importing.branches import Line
 from node.importing.commit_messages import commit_item, stored_commits
 from node.importing.destination import StoredText
 from node.importing.documents import Documents, imported_digest
-from node.importing.git_log import Repository
+from node.importing.git_log import Repository, paths_of, with_earlier_names
 from node.importing.origins import Origin
+from node.importing.overwritten import restore_overwritten
 from node.importing.parsers.times import iso
+from node.importing.recorded_past import ended_during
 from node.importing.sources import ImportItem
 from node.importing.summary import Confirmed, Summary, batches
-from node.importing.timeline import changed_at
+from node.importing.timeline import Timeline, changed_at
 from node.importing.wordings import Pairing, Wording
 from storage.sections import past_source_id
 
@@ -43,8 +47,8 @@ class History:
         With `restart`, it also reads the commits that the node knows.
         """
         self.commits: list[ImportItem] = []
-        self.private_trails: set[str] = set()
-        """Of the files that were private, and are not shared files now."""
+        self.private_files: set[Path] = set()
+        """The files that were private or that git has come to ignore, and are not shared files now."""
         self._documents = documents
         self._destination = documents.destination
         self._past: list[Wording] = []
@@ -54,10 +58,12 @@ class History:
         self._recorded_until: dict[Wording, datetime] = {}
         self._of_moves = Summary()
         documents.compare(with_commits=True)
-        for source, repository in repositories.items():
-            self._read_log(source, repository, restart=restart)
-        self._add_stored_wordings()
+        with ExitStack() as self._open_logs:
+            timelines = [self._read_log(*each, restart=restart) for each in repositories.items()]
+            older_than_log = self._add_stored_wordings()
+            self._dated_by_log |= restore_overwritten(self._destination, timelines, older_than_log)
         self._settle_times()
+        self._yield_to_recorded()
         self._date_lines()
         for each in self._past:
             if each.item.keeps_secret and _is_new(each):
@@ -75,41 +81,44 @@ class History:
         summary.earlier = len(ending) + sum(map(_is_new, self._past)) + len(self._left_places)
         summary.commits = len(self.commits)
 
-    def _read_log(self, source: Path, repository: Repository, *, restart: bool) -> None:
+    def _read_log(self, source: Path, repository: Repository, *, restart: bool) -> Timeline:
         documents = self._documents
         origin = Origin.of(source)
-        commits = repository.commits()
         stored = stored_commits(documents.commit_memories, origin)
-        numbers = (number for number, each in enumerate(commits, 1) if each.hash in stored)
-        known = 0 if restart else max(numbers, default=0)
-        with documents.timeline(repository, commits, source) as timeline:
-            timeline.read_after(known)
+        line = Line(repository, stored, documents.now)
+        commits = line.commits
+        known = 0 if restart else line.known
+        timeline = self._open_logs.enter_context(documents.timeline(repository, commits, source))
+        timeline.private |= repository.ignored_among(paths_of(commits))
+        timeline.read_after(known)
         self._past += timeline.past
         root = source.resolve()
         present = [x for x in documents.present if x.item.file and x.item.file.is_relative_to(root)]
         if not stored:
-            self._dated_by_log.update(each for each in present if each.is_committed)
+            self._dated_by_log.update(x for x in (*present, *timeline.past) if x.is_committed)
         if not known and repository.is_shallow():
             documents.notes.append((SHALLOW, source.name))
 
-        # What the node has recorded of commits that a rebase has replaced stays as it is.
-        hashes = {each.hash for each in commits}
-        if dropped := [memory for name, memory in stored.items() if name not in hashes]:
-            self._dropped_commits += dropped
-            until = max(each.created_at for each in dropped)
-            self._recorded_until |= dict.fromkeys((*present, *timeline.past), until)
+        self._dropped_commits += line.dropped
+        if line.rejoined_at is not None:
+            delayed = (each for each in timeline.past if each.since == line.rejoined_at)
+            self._recorded_until |= dict.fromkeys(delayed, line.rejoined_at)
 
-        no_longer_shared = timeline.private - documents.by_file.keys()
-        self.private_trails.update(Origin.of(path).trail for path in no_longer_shared)
+        private = with_earlier_names(timeline.private, commits)
+        self.private_files |= private - documents.by_file.keys()
         for commit in commits[known:]:
             item = commit_item(
                 commit, origin, repository.folder, timeline.private, documents.extras
             )
             if item is not None and commit.hash not in stored:
                 self.commits.append(item)
+        return timeline
 
-    def _add_stored_wordings(self) -> None:
-        """Find the node's wordings in the log, and add those that no commit has."""
+    def _add_stored_wordings(self) -> list[Wording]:
+        """Find the node's wordings in the log, and add those that no commit has.
+
+        Returns the wordings from before the commits that were read for which it found no memory.
+        """
         documents = self._documents
         moved = dict(documents.moved)
         pairing = Pairing([*documents.gone, *moved], reversed(self._past))
@@ -118,8 +127,7 @@ class History:
                 logged.memory = stored.memory
             elif logged.since is None:
                 self._leave_place(logged, moved[stored])
-        older_than_log = [each for each in pairing.new if each.since is None]
-        self._add_returned(older_than_log)
+        without_memory = self._add_returned(each for each in pairing.new if each.since is None)
 
         for stored in (each for each in pairing.old if each in moved):
             arrived = moved[stored]
@@ -128,13 +136,15 @@ class History:
         unlogged = [each for each in pairing.old if each not in moved]
         self._link_unlogged(unlogged)
         self._past += unlogged
+        return without_memory
 
-    def _add_returned(self, older_than_log: Iterable[Wording]) -> None:
-        """A text that was changed and changed back keeps its memory, but not its time."""
+    def _add_returned(self, older_than_log: Iterable[Wording]) -> list[Wording]:
+        """A text that was changed back keeps its memory, but not its time. Returns the others."""
         known = (x for x in self._documents.present if x.memory is not None and x.is_committed)
         pairing = Pairing(older_than_log, known)
         for left, returned in pairing.by(lambda each: (each.item.trail, each.content)):
             self._leave_place(left, returned)
+        return pairing.old
 
     def _leave_place(self, left: Wording, present: Wording) -> None:
         """Record the time that a memory has spent in a place, before it gets a new one."""
@@ -170,12 +180,10 @@ class History:
             if each.memory and each not in left and each not in self._dated_by_log:
                 each.since = each.memory.since
             each.since = each.since or changed_at(each.item.file, documents.now)
-        for each, until in self._recorded_until.items():
-            if each.since is not None and each.memory is None:
-                each.since = max(each.since, until)
-        for each in reversed(self._past + self._left_places):  # the oldest first
-            if each.memory is not None and not each.is_committed:
+        for each in self._past:
+            if each.memory and each not in self._dated_by_log:
                 each.since = each.memory.since
+        for each in reversed(self._past + self._left_places):  # the oldest first
             if each.since is not None:
                 self._settle_end(each, each.since)
 
@@ -189,6 +197,22 @@ class History:
             if not (is_copy and wording.until):
                 wording.until = successor.since
         wording.until = max(wording.until or self._documents.now, since)
+
+    def _yield_to_recorded(self) -> None:
+        """Let no new wording hold in a time for which the node has another of its section."""
+        earlier = [each for each in self._past if _is_new(each)]
+        present = [each for each in self._documents.present if each.memory is None]
+        in_log = {_past_source_id(each): each for each in earlier}
+        for wording, overlapping in ended_during(self._destination, earlier + present).items():
+            assert wording.since is not None
+            own = [x.memory.since for x in overlapping if in_log.get(x.memory.source_id) is wording]
+            others = [each for each in overlapping if each.memory.source_id not in in_log]
+            start = min([wording.since, *own])
+            wording.since = max([start, *(each.until for each in others)])
+            if others and wording.until is not None:
+                digests = {each.memory.content_digest for each in others}
+                is_on_node = not own and imported_digest(wording) in digests
+                self._recorded_until[wording] = wording.until if is_on_node else wording.since
 
     def _date_lines(self) -> None:
         self._documents.date_lines()
@@ -302,15 +326,19 @@ def _was_stored(result: Mapping[str, Any]) -> bool:
     return "error" not in result and not result["deduped"]
 
 
+def _past_source_id(wording: Wording) -> str:
+    assert wording.until is not None
+    return past_source_id(wording.source_id, f"{wording.until.timestamp():.3f} {wording.content}")
+
+
 def _past_fields(wording: Wording) -> dict[str, Any]:
     """Its source id, times and successor."""
     assert wording.since is not None
     assert wording.until is not None
     body = wording.item.body
     created_at = wording.item.heading_date or wording.written_at or wording.since
-    stamp = f"{wording.until.timestamp():.3f} {wording.content}"
     return {
-        "source_id": past_source_id(wording.source_id, stamp),
+        "source_id": _past_source_id(wording),
         "created_at": body.get("created_at") or iso(created_at),
         "held_from": iso(wording.since),
         "superseded_at": iso(wording.until),

@@ -48,7 +48,7 @@ class History:
         """
         self.commits: list[ImportItem] = []
         self.private_files: set[Path] = set()
-        """The files that were private or that git has come to ignore, and are not shared files now."""
+        """The files that were private, or that git has come to ignore, and are not shared now."""
         self._documents = documents
         self._destination = documents.destination
         self._past: list[Wording] = []
@@ -62,6 +62,8 @@ class History:
             timelines = [self._read_log(*each, restart=restart) for each in repositories.items()]
             older_than_log = self._add_stored_wordings()
             self._dated_by_log |= restore_overwritten(self._destination, timelines, older_than_log)
+            for timeline in timelines:
+                self._date_deleted(timeline)
         self._settle_times()
         self._yield_to_recorded()
         self._date_lines()
@@ -113,6 +115,12 @@ class History:
             if item is not None and commit.hash not in stored:
                 self.commits.append(item)
         return timeline
+
+    def _date_deleted(self, timeline: Timeline) -> None:
+        """Date the sections that no new commit has changed, and whose memories are gone."""
+        lacking = [x for x in self._documents.present if x.memory is None and x.since is None]
+        for wording, copy in timeline.dated_copies(lacking).items() if lacking else ():
+            wording.take_dates(copy)
 
     def _add_stored_wordings(self) -> list[Wording]:
         """Find the node's wordings in the log, and add those that no commit has.

@@ -33,9 +33,7 @@ def restore_overwritten(
         assert copy.since is not None
         digests = {each.memory.content_digest for each in recorded[copy]}
         if imported_digest(wording) not in digests and _has_overwritten(heirs[wording], copy.since):
-            wording.since = copy.since
-            wording.moved_from = copy.moved_from
-            wording.is_committed = True
+            wording.take_dates(copy)
             to_date.add(heirs[wording])
     return to_date
 

@@ -69,6 +69,12 @@ class Wording:
             each = each.moved_from
         return found
 
+    def take_dates(self, copy: Wording) -> None:
+        """Adopt what the log has shown of a copy of it."""
+        self.since = copy.since
+        self.moved_from = copy.moved_from
+        self.is_committed = True
+
 
 class Pairing:
     """Pairs old wordings with new ones. Each step takes only those that are still unpaired."""

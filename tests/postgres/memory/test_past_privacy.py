@@ -9,6 +9,7 @@ import pytest
 
 from tests.postgres.memory.test_import_history import (
     SECRET,
+    THREE_PORTS,
     id_of,
     port_is,
     repo,
@@ -143,6 +144,26 @@ async def test_a_new_wording_gets_the_tags_and_the_pin_that_a_person_added(serve
         await sync(served, repo)
     present = await post(served, "memory/recall", query="Quillon listens", limit=1)
     assert [(each["tags"], each["pinned"]) for each in present["results"]] == [(["keep"], True)]
+
+
+async def test_a_deleted_section_is_stored_again_with_its_date(served, repo):
+    await sync(served, with_three_ports(repo))
+    await done(served, "delete", await id_of(served, "7003"), "--yes")
+    await sync(served, repo)
+    assert await spans(served) == THREE_PORTS[2:]
+    await sync(served, repo, "--restart")
+    assert await spans(served) == THREE_PORTS
+
+
+async def test_a_restart_brings_back_the_past_that_a_sync_has_deleted(served, repo):
+    await sync(served, with_three_ports(repo))
+    repo.commit("2024-01-01", {"ops.md": None, "other.md": "Go left"})
+    await done(served, "import", str(repo), "--sync", "--yes")
+    await sync(served, repo, "--restart")
+    assert (await spans(served))[:3] == [
+        *THREE_PORTS[:2],
+        ("7003", "2023-01-01", "2024-01-01", None),
+    ]
 
 
 async def test_a_plain_file_name_selects_what_to_forget(served, repo):

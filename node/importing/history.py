@@ -33,6 +33,7 @@ from node.importing.wordings import Pairing, Wording
 from storage.sections import past_source_id
 
 SHALLOW: Final = "left out: the commits that this shallow clone lacks; see `git fetch --unshallow`"
+WITH_SECRET: Final = "left out: earlier wordings with a secret that cannot be cut out of their text"
 _OF_PRESENT_ONLY: Final = ("worded_at", "keeps_past", "held_from")
 
 
@@ -48,7 +49,7 @@ class History:
         """
         self.commits: list[ImportItem] = []
         self.private_files: set[Path] = set()
-        """The files that were private or that git has come to ignore, unless they are shared."""
+        """The files that were private, or that git has come to ignore, and are not shared now."""
         self._documents = documents
         self._destination = documents.destination
         self._past: list[Wording] = []
@@ -62,9 +63,14 @@ class History:
             timelines = [self._read_log(*each, restart=restart) for each in repositories.items()]
             older_than_log = self._add_stored_wordings()
             self._dated_by_log |= restore_overwritten(self._destination, timelines, older_than_log)
+            for timeline in timelines:
+                self._date_deleted(timeline)
         self._settle_times()
         self._yield_to_recorded()
         self._date_lines()
+        for each in self._past:
+            if each.item.keeps_secret and _is_new(each):
+                documents.notes.append((WITH_SECRET, each.item.place))
 
     @property
     def removed_ids(self) -> set[str]:
@@ -113,6 +119,12 @@ class History:
             if item is not None and commit.hash not in stored:
                 self.commits.append(item)
         return timeline
+
+    def _date_deleted(self, timeline: Timeline) -> None:
+        """Date the sections that no new commit has changed, and whose memories are gone."""
+        lacking = [x for x in self._documents.present if x.memory is None and x.since is None]
+        for wording, copy in timeline.dated_copies(lacking).items() if lacking else ():
+            wording.take_dates(copy)
 
     def _add_stored_wordings(self) -> list[Wording]:
         """Find the node's wordings in the log, and add those that no commit has.
@@ -245,6 +257,7 @@ class History:
         for failure in self._of_moves.failures:
             summary.fail(**failure)
         stale_ids = {each.id for each in stale}
+        with_secrets = self._documents.ids_with_secrets() - confirmed.ids
         earlier: dict[Wording | None, list[Wording]] = defaultdict(list)
         for each in self._past:
             earlier[each.successor].append(each)
@@ -255,7 +268,7 @@ class History:
             for each in wave:
                 if each.memory is not None:
                     each.id = each.memory.id
-                elif each.successor is not None and self._is_recorded(each):
+                elif each.successor is not None and self._is_skipped(each):
                     each.id = each.successor.id
             later = wave
 
@@ -265,7 +278,13 @@ class History:
         ended = (*others, *self._dropped_commits)
         self._destination.place({"id": each.id, "superseded_at": now} for each in ended)
         summary.earlier += len(others)
+        for each in with_secrets:
+            self._destination.make_private(each)
         summary.commits += sum(map(_was_stored, self._send(self.commits, summary)))
+
+    def _is_skipped(self, wording: Wording) -> bool:
+        """Whether it is not stored, although the wordings before it are."""
+        return self._is_recorded(wording) or (wording.item.keeps_secret and _is_new(wording))
 
     def _is_recorded(self, wording: Wording) -> bool:
         until = self._recorded_until.get(wording)
@@ -273,7 +292,7 @@ class History:
 
     def _is_to_store(self, wording: Wording) -> bool:
         is_left_out = wording.successor is not None and wording.successor.id is None
-        return _is_new(wording) and not is_left_out and not self._is_recorded(wording)
+        return _is_new(wording) and not is_left_out and not self._is_skipped(wording)
 
     def _end(self, wordings: Sequence[Wording], summary: Summary) -> None:
         """End the memories that the node had as current."""

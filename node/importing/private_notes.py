@@ -51,7 +51,7 @@ def _private_commits(repository: Repository, hashes: set[str], files: Iterable[P
 
 def _hide(destination: Destination, memories: Iterable[StoredText]) -> None:
     for memory in memories:
-        destination.call("modify", {**destination.owner, "id": memory.id, "visibility": "private"})
+        destination.make_private(memory.id)
 
 
 def _is_left_over(memory: StoredText) -> bool:

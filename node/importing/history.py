@@ -122,9 +122,14 @@ class History:
 
     def _date_deleted(self, timeline: Timeline) -> None:
         """Date the sections that no new commit has changed, and whose memories are gone."""
-        lacking = [x for x in self._documents.present if x.memory is None and x.since is None]
-        for wording, copy in timeline.dated_copies(lacking).items() if lacking else ():
-            wording.take_dates(copy)
+        followers = {each.successor for each in self._past}
+        new = (x for x in self._documents.present if x.memory is None and x not in followers)
+        lacking = [each for each in new if each.since is None]
+        copies = timeline.dated_copies(lacking) if lacking else {}
+        recorded = ended_during(self._destination, copies.values())
+        for wording, copy in copies.items():
+            if not recorded[copy]:  # otherwise it was removed, and a checkout has brought it back
+                wording.take_dates(copy)
 
     def _add_stored_wordings(self) -> list[Wording]:
         """Find the node's wordings in the log, and add those that no commit has.

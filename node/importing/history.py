@@ -283,8 +283,8 @@ class History:
         ended = (*others, *self._dropped_commits)
         self._destination.place({"id": each.id, "superseded_at": now} for each in ended)
         summary.earlier += len(others)
-        for each in with_secrets:
-            self._destination.make_private(each)
+        for memory_id in with_secrets:
+            self._destination.make_private(memory_id)
         summary.commits += sum(map(_was_stored, self._send(self.commits, summary)))
 
     def _is_skipped(self, wording: Wording) -> bool:

@@ -1,4 +1,5 @@
 -- Superseded memories stay shared, so that every node has the same past.
+-- Those that were withdrawn when they were replaced stay withdrawn, and keep their versions.
 
 -- `held_from` is when a wording came to stand in its place, if that is later than its date.
 -- A claim is `stated_in` the text that it quotes, and `stated_as` its key. Peers have no graph that tells them.
@@ -50,14 +51,6 @@ WHERE announced_at IS NOT NULL AND deleted_at IS NULL AND visibility = 'global';
 UPDATE memories m SET stated_in = d.source_id, stated_as = a.claim_key
 FROM entity_attributes a JOIN derived_memories d ON d.memory_id = a.id AND d.is_quoted
 WHERE m.id = a.id AND m.project_id IS NOT NULL;
-
--- Peers have a withdrawal of each memory that its agent has replaced, and lack the source of a claim that has an end.
--- A later version reaches them with the next comparison.
-UPDATE memories m SET hlc = m.hlc + 1, announced_at = coalesce(m.announced_at, m.updated_at)
-WHERE m.project_id IS NOT NULL AND m.visibility = 'global' AND m.deleted_at IS NULL AND m.kind = 'cell'
-  AND EXISTS (SELECT FROM agents a WHERE a.agent_id = m.agent_id)
-  AND ((m.superseded_by IS NOT NULL AND NOT m.corrected)
-       OR (m.stated_in IS NOT NULL AND EXISTS (SELECT FROM entity_attributes a WHERE a.id = m.id AND a.holds_until IS NOT NULL)));
 
 -- The read policy `group` needs the groups of other nodes' agents.
 -- An agent that `reads_only_group` cannot be corrected from outside it.

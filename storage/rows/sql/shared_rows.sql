@@ -20,7 +20,8 @@ ORDER BY m.created_at DESC, m.id LIMIT :limit;
 SELECT m.*, e.vector, d.body, d.sig
 FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
 LEFT JOIN LATERAL (SELECT body, sig FROM diffs WHERE memory_id = m.id AND hlc = m.hlc AND model = :model LIMIT 1) d ON true
-WHERE m.id = ANY (:ids::bytea[]) AND memory_shared(m, :project_id, :now) AND m.announced_at IS NOT NULL;
+WHERE m.id = ANY (:ids::bytea[]) AND memory_shared(m, :project_id, :now) AND m.announced_at IS NOT NULL
+  AND (m.superseded_by IS NULL OR NOT EXISTS (SELECT FROM withdrawals w WHERE w.memory_id = m.id AND w.hlc >= m.hlc OFFSET 0));
 
 -- name: outdated
 -- The positions, from 0, of the given versions of a project's memories that were forgotten, erased

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from datetime import UTC, datetime
-from pathlib import Path
 
 import pytest
 
@@ -32,7 +30,6 @@ from tests.support.team import Member, all_find, member, pair
 
 pytestmark = pytest.mark.slow
 
-MIGRATIONS = Path(__file__).parents[3] / "storage/postgres/migrations"
 ADMIN = Credential("admin", "admin", frozenset(Permission), "all")
 OLD = "staging uses port 5432"
 NEW = "staging uses port 6543"
@@ -121,7 +118,7 @@ async def test_a_node_without_copies_asks_for_the_past(town):
     assert await asks(bob, superseded=True) == {OLD, NEW}
 
 
-async def test_what_an_earlier_release_has_withdrawn_is_shared_again(town):
+async def test_what_an_earlier_release_has_withdrawn_stays_on_its_home(town):
     team = ann, bob = await pair(town)
     old = await ann.says(OLD, created_at=day(2020))
     await all_find(team, OLD)
@@ -136,12 +133,13 @@ async def test_what_an_earlier_release_has_withdrawn_is_shared_again(town):
     await all_find(team, NEW)
     await all_found([bob], 2021)
 
-    migration = next(MIGRATIONS.glob("0108_*.sql")).read_text()
-    await ann.node.rows(re.search(r"UPDATE memories m SET hlc.*?;", migration, re.DOTALL)[0])
     for each in team:
         await each.restart()
-    await all_found(team, 2021, OLD)
-    await all_find(team, NEW)
+    await ann.says(THIRD)
+    await all_find(team, NEW, THIRD)
+    await all_found([ann], 2021, OLD)
+    assert await bob.finds(superseded=True) == {NEW, THIRD}
+    assert await asks(bob, superseded=True) == {NEW, THIRD}
 
 
 async def run(who, operation, **fields):

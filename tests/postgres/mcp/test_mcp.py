@@ -155,6 +155,9 @@ async def test_the_arguments_of_the_schemas_are_accepted(edge: Edge) -> None:
         "scrub": True,
         "if_version": "",
         "filters": {"who": "eve"},
+        "show": "brief",
+        "exact": "x",
+        "contains": "x",
     }
     claim = {"entity": "the harbour", "aspect": "trade", "claim_key": "goods", "value": "salt"}
     link = {"source_entity": "the harbour", "link_type": "uses", "target_entity": "the quay"}
@@ -172,10 +175,13 @@ async def test_the_arguments_of_the_schemas_are_accepted(edge: Edge) -> None:
     examples |= {"id": stored["id"], "ids": [stored["id"]]}
     examples = FILTER_EXAMPLES | examples
     for each in TOOLS:
-        given = {name: examples[name] for name in each.fields if name != "cursor"}
-        answer = await tool(edge, each.name, given, place=place)
-        assert "error" not in answer, (each.name, answer)
-        assert all("error" not in one for one in answer.get("results", ())), answer
+        # A list is either a page or an exact search.
+        alternatives = [{"exact", "include_superseded"}, {"contains"}]
+        for unused in alternatives if each.name == "list_memories" else [set()]:
+            given = {name: examples[name] for name in each.fields.keys() - {"cursor", *unused}}
+            answer = await tool(edge, each.name, given, place=place)
+            assert "error" not in answer, (each.name, answer)
+            assert all("error" not in one for one in answer.get("results", ())), answer
 
 
 async def test_memories_are_found_by_the_metadata_that_a_tool_gave_them(edge: Edge) -> None:

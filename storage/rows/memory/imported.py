@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 import re
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
 from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility
-from storage.postgres.pool import Tx
+from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
 from storage.sections import is_past, may_have_past, sentences_of
 
@@ -212,7 +212,7 @@ def _shared_sentences(
     return found
 
 
-def _sentences_by_visibility(rows: Sequence[Mapping[str, Any]]) -> dict[str, set[str]]:
+def _sentences_by_visibility(rows: Sequence[Record]) -> dict[str, set[str]]:
     found: dict[str, set[str]] = defaultdict(set)
     for row in rows:
         found[row["visibility"]] |= sentences_of(row["content"], row["metadata"])

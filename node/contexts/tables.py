@@ -143,7 +143,7 @@ class Tables:
         """Call `copy` with the rows of the indexes, and of these records and vectors."""
         residency = self.context.residency
         searcher = residency.graph.searcher
-        postings = residency.words.postings() if self.queries else ()
+        postings = residency.postings() if self.queries else ()
         with searcher.lock:
             scope = self._finder.scope(self._finder.parts(postings))
             given = self._places_of_given(scope)

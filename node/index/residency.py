@@ -27,6 +27,7 @@ from storage.hot.image import Image
 from storage.hot.reports import InsertReport
 from storage.hot.settings import HotSettings
 from storage.items.values import searched_text
+from storage.kernels.words import Postings
 from storage.local_node import LocalNode
 from storage.model import Hlc, Memory, MemoryId, Resident, Scope, ScopeKind
 from storage.postgres.pool import Database
@@ -184,6 +185,10 @@ class Residency:
             self.graph.lookup.general_labels(), self.words.labels(), assume_unique=True
         )
         self._unindexed = missing if len(missing) else None
+
+    def postings(self) -> Sequence[Postings]:
+        """What a search by words reads of the general residents."""
+        return self.words.postings(self._mean_words() if self.has_cold else 0.0)
 
     def index_words(self, check: Callable[[], object] = lambda: None) -> None:
         """Index the words that a snapshot lacked, and run due segment merges. Blocking.
@@ -457,8 +462,7 @@ class Residency:
                 )
                 for each in added
                 if each.user_id is None
-            ],
-            self._mean_words() if self.has_cold else 0.0,
+            ]
         )
         self.words.count_languages([languages[each.id] for each in added if each.user_id])
         return report

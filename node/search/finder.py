@@ -229,7 +229,7 @@ class Finder:
 
     def _run_under_lock[T](self, call: KernelCall[T]) -> _Attempt[T]:
         context = self.context
-        words = context.residency.words.postings() if self.prepared.question.words else ()
+        words = context.residency.postings() if self.prepared.question.words else ()
         accept = self._accepts if self._checks_records else None
         searcher = context.residency.graph.searcher
         try:

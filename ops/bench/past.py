@@ -72,7 +72,7 @@ def _measure(root: Path, past: Node, present: Node, commits: int, result: Result
 
     lines = _output(past, "export", "--agent", "default").splitlines()
     current = [line for line in lines if not json.loads(line).get("superseded_at")]
-    # BM25 weighs a text against those before it, so both nodes must get them in the same order.
+    # Of equal scores the earlier arrival wins, so both nodes get the texts in the same order.
     current.sort(key=lambda line: json.loads(line)["version"])
     result.figures |= {"present": len(current), "earlier": len(lines) - len(current)}
     export = root / "present.jsonl"

@@ -58,7 +58,7 @@ from storage.words.saved_words import WORD_COLUMNS
 from storage.words.word_index import WordIndex
 
 MAGIC: Final = b"MNEMEHOT"
-FORMAT: Final = 14
+FORMAT: Final = 15
 """The version of the file format. Raise it when `row_table.describe` gives other values, too."""
 NAME: Final = "graph.snapshot"
 NEW_FILE: Final = "graph.snapshot.new"

@@ -66,31 +66,27 @@ class Postings:
 class Lists(Postings):
     """An inverted index: term `keys[t]` occurs in `documents[offsets[t] : offsets[t + 1]]`.
 
-    The keys ascend. A document is a row number or, with `labels`, an index into those row labels.
+    The keys ascend, and a document is a row number.
     """
 
     arrays: object
     terms: cython.Py_ssize_t
     size: cython.Py_ssize_t
-    document_count: cython.Py_ssize_t
     keys: cython.pointer[cython.const[int64_t]]
     offsets: cython.pointer[cython.const[int64_t]]
     documents: cython.p_const_int
     impacts: cython.p_const_uchar
-    labels: cython.pointer[cython.const[int64_t]]
 
-    def __init__(self, keys, offsets, documents, impacts, labels=None):
-        self.arrays = keys, offsets, documents, impacts, labels
+    def __init__(self, keys, offsets, documents, impacts):
+        self.arrays = keys, offsets, documents, impacts
         self.terms = len(keys)
         self.size = len(documents)
-        self.document_count = 0 if labels is None else len(labels)
         self.keys = cython.cast(cython.pointer[cython.const[int64_t]], address(keys, 8, 0))
         self.offsets = cython.cast(
             cython.pointer[cython.const[int64_t]], address(offsets, 8, self.terms + 1)
         )
         self.documents = cython.cast(cython.p_const_int, address(documents, 4, 0))
         self.impacts = cython.cast(cython.p_const_uchar, address(impacts, 1, self.size))
-        self.labels = cython.cast(cython.pointer[cython.const[int64_t]], address(labels, 8, 0))
 
     @cython.cfunc
     def span(self, key: int64_t) -> tuple[int64_t, int64_t]:
@@ -107,8 +103,6 @@ class Lists(Postings):
     @cython.cfunc
     @cython.exceptval(-1, check=False)
     def collect(self, matches: Matches, part: Part, first: cython.int) -> cython.int:
-        row_refs = cython.declare(Labels)  # the row of each posting, or that row's label
-        has_labels: cython.bint = self.labels != cython.NULL
         term: cython.size_t
         at: int64_t
         start: int64_t
@@ -116,47 +110,17 @@ class Lists(Postings):
         for term in range(matches.keys.size()):
             start, stop = self.span(matches.keys[term])
             found = cython.address(matches.postings[term])
-            if part.rows != cython.NULL and part.mask != cython.NULL and not has_labels:
-                self.collect_few(start, stop, part, first, found)
-                continue
-            # Each pass is simple enough for the processor to wait for many rows at once.
-            row_refs.resize(stop - start)
+            # A mask leaves so few rows that loading the others ahead would be wasted.
+            loads_ahead: cython.bint = part.rows == cython.NULL or part.mask == cython.NULL
             for at in range(start, stop):
-                document: int64_t = self.documents[at]
-                if 0 <= document < (self.document_count if has_labels else part.size):
-                    row_refs[at - start] = self.labels[document] if has_labels else document
-                elif self.impacts[at]:  # an erased posting names no document
-                    raise IndexError("no such document")
-            found.reserve(found.size() + stop - start)
-            for at in range(start, stop):
-                if at + PREFETCH_ROWS < stop:
-                    prefetch_row(part, row_refs[at - start + PREFETCH_ROWS] & ROW_MASK)
-                row: int64_t = (
-                    _row_of(part, row_refs[at - start]) if has_labels else row_refs[at - start]
-                )
-                if self.impacts[at] and row >= 0 and is_visible(part, row):  # 0 once erased
+                if loads_ahead and at + PREFETCH_ROWS < stop:
+                    prefetch_row(part, self.documents[at + PREFETCH_ROWS] & ROW_MASK)
+                row: cython.int = self.documents[at]
+                if not 0 <= row < part.size:
+                    if self.impacts[at]:  # an erased posting names no document
+                        raise IndexError("no such document")
+                elif is_visible(part, row) and self.impacts[at]:
                     found.push_back(Posting(first + row, self.impacts[at]))
-        return 0
-
-    @cython.cfunc
-    @cython.exceptval(-1, check=False)
-    def collect_few(
-        self,
-        start: int64_t,
-        stop: int64_t,
-        part: Part,
-        first: cython.int,
-        found: cython.pointer[Found],
-    ) -> cython.int:
-        """`collect` for one term in a part whose mask leaves few rows."""
-        at: int64_t
-        for at in range(start, stop):
-            row: cython.int = self.documents[at]
-            if not 0 <= row < part.size:
-                if self.impacts[at]:
-                    raise IndexError("no such document")
-            elif is_visible(part, row) and self.impacts[at]:
-                found.push_back(Posting(first + row, self.impacts[at]))
         return 0
 
     def has_any(self, terms) -> bool:
@@ -180,6 +144,57 @@ class Lists(Postings):
             if self.impacts[at]:
                 found.push_back(self.documents[at])
         return None if found.empty() else as_array(found)
+
+
+@cython.cclass
+class Labelled(Lists):
+    """The lists of a `Segment`, whose documents are indexes into `labels` and `lengths`.
+
+    A posting has the weight of its term in place of an impact, which depends on `average`.
+    """
+
+    of_documents: object
+    document_count: cython.Py_ssize_t
+    labels: cython.pointer[cython.const[int64_t]]
+    lengths: cython.p_const_float
+    average = cython.declare(cython.float, visibility="public")
+
+    def __init__(self, keys, offsets, documents, weights, labels, lengths):
+        Lists.__init__(self, keys, offsets, documents, weights)
+        self.of_documents = labels, lengths
+        self.document_count = len(labels)
+        self.labels = cython.cast(cython.pointer[cython.const[int64_t]], address(labels, 8, 0))
+        self.lengths = cython.cast(cython.p_const_float, address(lengths, 4, len(labels)))
+
+    @cython.cfunc
+    @cython.exceptval(-1, check=False)
+    def collect(self, matches: Matches, part: Part, first: cython.int) -> cython.int:
+        labels = cython.declare(Labels)  # of each posting
+        term: cython.size_t
+        at: int64_t
+        start: int64_t
+        stop: int64_t
+        for term in range(matches.keys.size()):
+            start, stop = self.span(matches.keys[term])
+            found = cython.address(matches.postings[term])
+            # Each pass is simple enough for the processor to wait for many rows at once.
+            labels.resize(stop - start)
+            for at in range(start, stop):
+                document: int64_t = self.documents[at]
+                if 0 <= document < self.document_count:
+                    labels[at - start] = self.labels[document]
+                elif self.impacts[at]:  # an erased posting names no document
+                    raise IndexError("no such document")
+            found.reserve(found.size() + stop - start)
+            for at in range(start, stop):
+                if at + PREFETCH_ROWS < stop:
+                    prefetch_row(part, labels[at - start + PREFETCH_ROWS] & ROW_MASK)
+                row: int64_t = _row_of(part, labels[at - start])
+                weight: cython.float = self.impacts[at]  # 0 once erased
+                if weight and row >= 0 and is_visible(part, row):
+                    impact = _impact(weight, self.lengths[self.documents[at]], self.average)
+                    found.push_back(Posting(first + row, impact))
+        return 0
 
 
 @cython.cfunc

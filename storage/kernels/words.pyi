@@ -15,10 +15,22 @@ class Lists(Postings):
         offsets: NDArray[np.int64],
         documents: NDArray[np.int32],
         impacts: NDArray[np.uint8],
-        labels: NDArray[np.int64] | None = None,
     ) -> None: ...
     def has_any(self, terms: Sequence[str]) -> bool: ...
     def holders(self, key: int) -> NDArray[np.int32] | None: ...
+
+class Labelled(Lists):
+    average: float
+    """The mean number of words of a document."""
+    def __init__(
+        self,
+        keys: NDArray[np.int64],
+        offsets: NDArray[np.int64],
+        documents: NDArray[np.int32],
+        weights: NDArray[np.uint8],
+        labels: NDArray[np.int64],
+        lengths: NDArray[np.float32],
+    ) -> None: ...
 
 class Forward(Postings):
     def __init__(

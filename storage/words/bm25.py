@@ -33,7 +33,8 @@ def impacts(
 ) -> NDArray[np.uint8]:
     """The quantised BM25 weights of postings, from term weights and document lengths in words.
 
-    `average` is the mean document length.
+    `average` is the mean document length. The cold index stores these (Anh and Moffat, "Pruned
+    query evaluation using pre-computed impacts", SIGIR 2006).
     """
     frequencies = weights / np.float32(EXACT_WEIGHT)  # the weight of one unstemmed occurrence
     lengths = K1 * (1 - B + B * words / max(average, 1.0))

@@ -16,8 +16,9 @@ WORD_COLUMNS: Final[dict[str, np.dtype[Any]]] = {
     "word_keys": np.dtype("<i8"),  # hashes of the terms
     "word_offsets": np.dtype("<i8"),
     "word_documents": np.dtype("<i4"),
-    "word_impacts": np.dtype("u1"),  # quantised BM25 weights
+    "word_weights": np.dtype("u1"),
     "word_labels": np.dtype("<i8"),  # the documents' ids in the hot graph
+    "word_lengths": np.dtype("<f4"),  # their numbers of words
     "word_ids": np.dtype("<u8"),  # their memory ids, two halves each
 }
 """`word_sizes` has the numbers of terms, postings and documents of each segment; each other column
@@ -44,8 +45,9 @@ def columns_of(saved: SavedWords) -> dict[str, Column]:
         "word_keys": [each.keys for each in saved.segments],
         "word_offsets": [each.offsets for each in saved.segments],
         "word_documents": [each.documents for each in saved.segments],
-        "word_impacts": [each.impacts for each in saved.segments],
+        "word_weights": [each.weights for each in saved.segments],
         "word_labels": [each.labels for each in saved.segments],
+        "word_lengths": [each.lengths for each in saved.segments],
         "word_ids": [each.ids.ravel() for each in saved.segments],
     }
     return {
@@ -73,8 +75,9 @@ def saved_words(columns: Mapping[str, Column], totals: Mapping[str, Any]) -> Sav
                 keys=take("word_keys", terms),
                 offsets=take("word_offsets", terms + 1),
                 documents=take("word_documents", postings),
-                impacts=take("word_impacts", postings),
+                weights=take("word_weights", postings),
                 labels=take("word_labels", documents),
+                lengths=take("word_lengths", documents),
                 ids=take("word_ids", 2 * documents).reshape(-1, 2),
             )
         )

@@ -1,9 +1,8 @@
 """Posting lists in arrays: segments of the word index, which are built once.
 
 A term is stored as its key, a 64-bit hash. A posting has a document's number within its part (a
-segment or buffer) and its impact: the BM25 weight of the term in the document without the inverse
-document frequency, in one byte (Anh and Moffat, "Pruned query evaluation using pre-computed
-impacts", SIGIR 2006).
+segment or buffer) and the term's weight in that document, in one byte. A search weighs the length
+of the document, so that a score does not depend on the order in which the documents came.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from numpy.typing import NDArray
 from storage.kernels import words as kernel
 from storage.model import ID_BYTES
 from storage.text.terms import TextTerms
-from storage.words.bm25 import MAX_WEIGHT, impacts
+from storage.words.bm25 import MAX_WEIGHT
 
 
 class Postings(NamedTuple):
@@ -27,7 +26,7 @@ class Postings(NamedTuple):
     counts: list[int]
     """The number of postings of each term."""
     documents: NDArray[np.intp]
-    impacts: NDArray[np.uint8]
+    weights: NDArray[np.uint8]
 
 
 class IndexPart(Protocol):
@@ -43,7 +42,7 @@ class IndexPart(Protocol):
         """The number of documents, erased ones included."""
 
     @property
-    def postings(self) -> kernel.Postings:
+    def postings(self) -> kernel.Labelled | kernel.Buffered:
         """What a search reads."""
 
     def erase(self, ids: Collection[bytes]) -> int:
@@ -68,20 +67,22 @@ class Segment:
     offsets: NDArray[np.int64]
     """Where the postings of each term begin, of shape (t + 1,)."""
     documents: NDArray[np.int32]
-    impacts: NDArray[np.uint8]
+    weights: NDArray[np.uint8]
     labels: NDArray[np.int64]
+    lengths: NDArray[np.float32]
+    """The number of words of each document."""
     ids: NDArray[np.uint64]
     """The two halves of each memory id, of shape (n, 2)."""
-    postings: kernel.Postings = field(init=False)
+    postings: kernel.Labelled = field(init=False)
 
     def __post_init__(self) -> None:
-        columns = self.keys, self.offsets, self.documents, self.impacts, self.labels
-        self.postings = kernel.Lists(*columns)
+        lists = self.keys, self.offsets, self.documents, self.weights
+        self.postings = kernel.Labelled(*lists, self.labels, self.lengths)
 
     def copy(self) -> Segment:
         """A segment with arrays of its own."""
-        postings = self.offsets.copy(), self.documents.copy(), self.impacts.copy()
-        return Segment(self.keys.copy(), *postings, self.labels.copy(), self.ids.copy())
+        lists = self.keys.copy(), self.offsets.copy(), self.documents.copy(), self.weights.copy()
+        return Segment(*lists, self.labels.copy(), self.lengths.copy(), self.ids.copy())
 
     @property
     def size(self) -> int:
@@ -95,8 +96,8 @@ class Segment:
     @property
     def nbytes(self) -> int:
         """Bytes of all arrays."""
-        columns = (self.keys, self.offsets, self.documents, self.impacts, self.labels, self.ids)
-        return sum(column.nbytes for column in columns)
+        lists = self.keys, self.offsets, self.documents, self.weights
+        return sum(column.nbytes for column in (*lists, self.labels, self.lengths, self.ids))
 
     def holds(self, ids: Collection[bytes]) -> set[bytes]:
         """Those of these memories that are documents here."""
@@ -119,9 +120,10 @@ class Segment:
         is_erased = np.zeros(self.size + 1, np.bool_)
         is_erased[numbers] = True
         places = np.flatnonzero(is_erased[self.documents])
-        self.impacts[places] = 0  # first, so that a concurrent search skips these postings
+        self.weights[places] = 0  # first, so that a concurrent search skips these postings
         self.documents[places] = self.size
         self.labels[numbers] = 0
+        self.lengths[numbers] = 0
         self.ids[numbers] = 0
         terms, _ = np.unique(
             np.searchsorted(self.offsets, places, side="right") - 1, return_counts=True
@@ -143,25 +145,24 @@ class Segment:
         return near[np.fromiter(is_chosen, np.bool_, len(near))]
 
 
-def segment_of(label: int, memory_id: bytes, terms: TextTerms, average: float) -> Segment:
-    """A segment with one document, by its terms; `average` as in `impacts`."""
+def segment_of(label: int, memory_id: bytes, terms: TextTerms) -> Segment:
+    """A segment with one document, by its terms."""
     keys = np.array(terms.keys, np.int64)
-    capped = np.array(terms.key_weights, np.float32).clip(max=MAX_WEIGHT)
-    postings = Postings(
-        [1] * len(keys),
-        np.zeros(len(keys), np.intp),
-        impacts(capped, np.full(len(keys), terms.words, np.float32), average),
-    )
-    return segment_of_postings(keys, postings, np.array([label], np.int64), [memory_id])
+    weights = np.array(terms.key_weights).clip(max=MAX_WEIGHT).astype(np.uint8)
+    postings = Postings([1] * len(keys), np.zeros(len(keys), np.intp), weights)
+    labels = np.array([label], np.int64)
+    lengths = np.array([terms.words], np.float32)
+    return segment_of_postings(keys, postings, labels, lengths, [memory_id])
 
 
 def segment_of_postings(
     keys: NDArray[np.int64],
     postings: Postings,
     labels: NDArray[np.int64],
+    lengths: NDArray[np.float32],
     memory_ids: Sequence[bytes],
 ) -> Segment:
-    """A segment of documents with these labels and ids; `postings` are in the order of `keys`."""
+    """A segment of these documents; `postings` are in the order of `keys`."""
     counts = np.array(postings.counts, np.int64)
     order = np.argsort(keys)
     offsets = _offsets(counts[order])
@@ -172,8 +173,9 @@ def segment_of_postings(
         keys[order],
         offsets,
         postings.documents[places].astype(np.int32),
-        postings.impacts[places],
+        postings.weights[places],
         labels,
+        lengths,
         _halves(memory_ids),
     )
 
@@ -184,19 +186,21 @@ def merge(segments: Sequence[Segment], kept: Sequence[NDArray[np.bool_]]) -> Seg
     A document may be erased during the merge: its id is copied before its postings, so that it can
     be erased from the result, or has no postings in it.
     """
-    labels = np.concatenate([each.labels[keep] for each, keep in zip(segments, kept, strict=True)])
-    ids = np.concatenate([each.ids[keep] for each, keep in zip(segments, kept, strict=True)])
+    sources = list(zip(segments, kept, strict=True))
+    labels = np.concatenate([each.labels[keep] for each, keep in sources])
+    ids = np.concatenate([each.ids[keep] for each, keep in sources])
+    lengths = np.concatenate([each.lengths[keep] for each, keep in sources])
     # Without return_counts numpy hashes, which takes 25 times as long and holds the GIL.
     keys, _ = np.unique(np.concatenate([each.keys for each in segments]), return_counts=True)
     parts: list[tuple[NDArray[np.intp], NDArray[np.int32], NDArray[np.uint8]]] = []
     counts = np.zeros((len(segments), len(keys)), np.int64)
     first = 0
-    for at, (segment, keep) in enumerate(zip(segments, kept, strict=True)):
+    for at, (segment, keep) in enumerate(sources):
         numbers = np.append(np.cumsum(keep, dtype=np.int32) - 1 + first, np.int32(-1))
         wanted = np.append(keep, False)[segment.documents]
         terms = np.repeat(np.searchsorted(keys, segment.keys), np.diff(segment.offsets))[wanted]
         counts[at] = np.bincount(terms, minlength=len(keys))
-        parts.append((terms, numbers[segment.documents[wanted]], segment.impacts[wanted]))
+        parts.append((terms, numbers[segment.documents[wanted]], segment.weights[wanted]))
         first += int(keep.sum())
     offsets = _offsets(counts.sum(axis=0))
     documents = np.empty(int(offsets[-1]), np.int32)
@@ -214,6 +218,7 @@ def merge(segments: Sequence[Segment], kept: Sequence[NDArray[np.bool_]]) -> Seg
         documents,
         made,
         labels,
+        lengths,
         ids,
     )
 

@@ -32,7 +32,7 @@ from storage.kernels import words as kernel
 from storage.model import ID_BYTES
 from storage.text import terms
 from storage.words import segment
-from storage.words.bm25 import MAX_WEIGHT, impacts
+from storage.words.bm25 import MAX_WEIGHT
 from storage.words.saved_words import SavedWords
 from storage.words.segment import IndexPart, Postings, Segment
 
@@ -115,6 +115,7 @@ class Buffer:
         for document in erased:
             self._keys[document] = array("q")
             self.labels[document] = 0
+            self._words[document] = 0
         return len(erased)
 
     def holds(self, ids: Collection[bytes]) -> set[bytes]:
@@ -134,11 +135,11 @@ class Buffer:
         keys = np.fromiter(self._postings, np.int64, len(self._postings))
         packed = np.frombuffer(b"".join(self._postings.values()), np.int64)
         documents = packed >> _WEIGHT_BITS
-        weights = (packed & MAX_WEIGHT).astype(np.float32)
-        made = impacts(weights, self._words[documents], self.postings.average)
-        postings = Postings([*map(len, self._postings.values())], documents, made)
+        weights = (packed & MAX_WEIGHT).astype(np.uint8)
+        postings = Postings([*map(len, self._postings.values())], documents, weights)
         labels = self.labels[: self.size].copy()
-        return segment.segment_of_postings(keys, postings, labels, self.memory_ids())
+        lengths = self._words[: self.size].copy()
+        return segment.segment_of_postings(keys, postings, labels, lengths, self.memory_ids())
 
 
 class WordIndex:
@@ -166,11 +167,9 @@ class WordIndex:
             least = LANGUAGE_SHARE * self._languages.total()
             return [name for name, count in self._languages.items() if count >= least]
 
-    def add(self, documents: Iterable[Document], mean_words: float = 0.0) -> None:
+    def add(self, documents: Iterable[Document]) -> None:
         """Add residents; a search that starts afterwards finds them.
 
-        BM25 weighs their length against `mean_words`, or else the mean of all current documents so
-        far, which a long past thus does not change.
         A worker thread calls `erase_gone` afterwards, since they may have left the graph meanwhile.
         """
         for label, memory_id, text, is_current in documents:
@@ -180,15 +179,13 @@ class WordIndex:
                     self._words += found.words
                     self._documents += 1
                 self._languages[found.language] += 1
-                average = mean_words or self.mean_words or found.words
                 if len(found.keys) <= LONG_DOCUMENT:
                     if self._buffer.is_full:
                         self._parts += (self._buffer,)
                         self._buffer = Buffer()
-                    self._buffer.postings.average = average
                     self._buffer.add(label, memory_id, found)
                     continue
-            made = segment.segment_of(label, memory_id, found, average)
+            made = segment.segment_of(label, memory_id, found)
             with self._lock:
                 self._parts += (made,)
 
@@ -199,13 +196,20 @@ class WordIndex:
 
     @property
     def mean_words(self) -> float:
-        """The mean length of the documents; 0 without any."""
+        """The mean length of the documents that were current when they came; 0 without any."""
         return self._words / max(self._documents, 1)
 
-    def postings(self) -> list[kernel.Postings]:
-        """What a search reads; it needs no lock. Some documents may have left the graph."""
+    def postings(self, mean_words: float = 0.0) -> Sequence[kernel.Postings]:
+        """What a search reads; it needs no lock. Some documents may have left the graph.
+
+        BM25 weighs their length against `mean_words`, or else against their own mean.
+        """
         with self._lock:
-            return [part.postings for part in (*self._parts, self._buffer)]
+            postings = [part.postings for part in (*self._parts, self._buffer)]
+            average = mean_words or self.mean_words
+        for each in postings:
+            each.average = average
+        return postings
 
     @contextmanager
     def unchanged(self) -> Iterator[None]:

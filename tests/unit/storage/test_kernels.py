@@ -13,7 +13,7 @@ from storage.hot.columns import Int8Codes
 from storage.hot.sign_bits import SignBits
 from storage.kernels.tables import Part, Scope, count_seen
 from storage.kernels.vectors import Centred, cosines, mean_of_rows, nearest
-from storage.kernels.words import Forward, Lists, Packed
+from storage.kernels.words import Forward, Labelled, Lists, Packed
 from storage.text.terms import key_of, query_words, text_terms
 from storage.words import bm25
 from storage.words.user_words import packed_terms
@@ -167,10 +167,11 @@ def postings_of(kind, texts, average):
         return Packed([*map(packed_terms, texts)], average), order
     if kind in ("buffered", "labelled"):
         buffer = Buffer()
-        buffer.postings.average = average
         for row, found in reversed([*enumerate(map(text_terms, texts))]):
             buffer.add(1 << 40 | row, row.to_bytes(16), found)
-        return (buffer if kind == "buffered" else buffer.as_segment()).postings, order
+        postings = (buffer if kind == "buffered" else buffer.as_segment()).postings
+        postings.average = average
+        return postings, order
     entries = [Entry(at.to_bytes(16), bytes(16), None, texts[at], None) for at in order]
     segment = segment_of(entries, 8, TextTotals())
     return getattr(segment, kind), [*map(int.from_bytes, segment.memory_ids(np.array(order)))]
@@ -202,9 +203,15 @@ def test_word_scores_are_bm25_over_the_visible_rows(rng, kind):
     assert first == sorted(scores.values(), reverse=True)[:5]
 
 
-def lists(documents=(3, 4), offsets=(0, 2), labels=None):
+def lists(documents=(3, 4), offsets=(0, 2)):
     keys, impacts = np.array([key_of("zebra")]), np.ones(2, np.uint8)
-    return Lists(keys, np.array(offsets), np.array(documents, np.int32), impacts, labels)
+    return Lists(keys, np.array(offsets), np.array(documents, np.int32), impacts)
+
+
+def labelled(labels, lengths):
+    lists = np.array([key_of("zebra")]), np.array([0, 2]), np.array([3, 4], np.int32)
+    of_documents = np.ones(labels, np.int64), np.ones(lengths, np.float32)
+    return Labelled(*lists, np.ones(2, np.uint8), *of_documents)
 
 
 def matches(postings):
@@ -224,8 +231,9 @@ ONE = np.ones(1, np.int32)
 DAMAGE = {
     "document beyond": lambda: matches(lists((3, 10))),
     "negative document": lambda: matches(lists((3, -500))),
-    "document without a label": lambda: matches(lists(labels=np.ones(4, np.int64))),
-    "document without any labels": lambda: matches(lists(labels=np.ones(0, np.int64))),
+    "document without a label": lambda: matches(labelled(4, 4)),
+    "document without any labels": lambda: matches(labelled(0, 0)),
+    "few lengths": lambda: labelled(5, 4),
     "offset beyond": lambda: matches(lists(offsets=(0, 3))),
     "negative offset": lambda: matches(lists(offsets=(-1, 2))),
     "reversed offsets": lambda: lists(offsets=(2, 1)).holders(key_of("zebra")),

@@ -281,6 +281,18 @@ def test_a_restricted_search_in_which_no_word_counts_finds_nothing() -> None:
     assert stored.found("zebra", hidden=5) == []
 
 
+def test_scores_do_not_depend_on_the_order_in_which_long_and_short_texts_came() -> None:
+    long = ["zebra " + " ".join(notes(12, seed)) for seed in range(BUFFER_ROWS)]
+    short = ["zebra quagga", *notes(BUFFER_ROWS)]
+
+    def score_by_text(*texts: str) -> dict[str, float]:
+        store = Store(*texts)
+        store.merge()
+        return {texts[row - 1]: score for row, score in store.scores("zebra", len(texts)).items()}
+
+    assert score_by_text(*long, *short) == score_by_text(*short, *long)
+
+
 def test_a_search_in_the_middle_of_an_erasure_finds_the_others() -> None:
     store = Store("bar dol", "bar", *["fux"] * BUFFER_ROWS)
     store.merge()
@@ -291,7 +303,7 @@ def test_a_search_in_the_middle_of_an_erasure_finds_the_others() -> None:
             super().__setitem__(places, value)
             answers.append(store.found("bar"))
 
-    part.documents, part.impacts = part.documents.view(Watched), part.impacts.view(Watched)
+    part.documents, part.weights = part.documents.view(Watched), part.weights.view(Watched)
     part.erase([memory_id(2)])
     assert answers == [[1], [1]]
 

@@ -50,6 +50,10 @@ _SENDER: Final = frozenset(WRITER) - {"who"}
 """`who` beside `content` is how mnemesh itself lists a memory."""
 _DISCORD_PACKAGE: Final = frozenset({"id", "timestamp", "contents"})
 """Discord's data package has only its owner's messages, so they name no sender."""
+_OF_WORK: Final = frozenset(
+    {"commit", "issue", "ticket", "bug", "pull_request", "merge_request", "incident", "release"}
+)
+"""The types of records that have an author and a text, as a message does, but are no chat."""
 EXPORTED: Final = frozenset(
     {
         *("content", "project", "type", "tags", "who", "importance", "pinned", "scope"),
@@ -201,12 +205,15 @@ class _Record:
             text,
             fields=fields,
             is_message=is_message,
-            is_personal=is_message or may_be_chat,
+            is_personal=(is_message or may_be_chat) and not self._is_record_of_work(),
             whole=whole,
             other_times=self._other_times,
             local_times=self._local_times,
         )
         return replace(piece, key=f"row {row_id}", earlier_id=row_id) if row_id else piece
+
+    def _is_record_of_work(self) -> bool:
+        return "role" not in self._given and field_name(self._fields.get("type", "")) in _OF_WORK
 
     def _has_columns_of_chat(self) -> bool:
         """Whether it looks like a line of a chat log, although it is not stored as a turn."""

@@ -87,6 +87,7 @@ LOGS = {
     "chat.csv": "timestamp,sender,message\n2024-01-05 10:00,Ann,When?\n",
     "channel.csv": "AuthorID,Author,Date,Content\n1,Ann,2024-01-05 10:00,When?\n",
     "chat.json": '[{"sender": "Ann", "text": "When?"}]',
+    "typed.json": '[{"sender": "Ann", "text": "When?", "type": "message"}]',
     "room.json": '{"messages": [{"sender": "Ann", "text": "When?"}]}',
     "thread.json": json.dumps(discord("GuildPrivateThread")),
     "log.chat": "[2024-01-05 10:00] ann: When?\n",
@@ -106,6 +107,8 @@ def test_a_chat_that_is_not_known_to_be_a_teams_is_private_and_scrubbed(name):
         {"text": "Opens at nine", "date": TIME},
         {"content": "Opens at nine", "who": "Ann", "created_at": TIME},
         {"title": "Hours", "content": "Opens at nine", "author": "Ann", "date": TIME},
+        {"text": "Fix the clock", "author": "Ann", "date": TIME, "type": "commit"},
+        {"body": "Fix the clock", "user": "Ann", "date": TIME, "type": "Pull request"},
     ],
 )
 def test_a_record_that_is_no_message_has_the_default_visibility(record):

@@ -1,22 +1,27 @@
-"""Says which sources fill the context of each kind of caller, and in which order.
-
-A source adds its best entries to the draft's packing, up to a limit in tokens.
-"""
+"""Says which sources fill the context of each kind of caller, and what each is worth."""
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Final
 
 from node.contexts.draft import ContextDraft
 from node.contexts.history.source import History
+from node.contexts.library.source import library_sources
+from node.contexts.sharing import FULL_WORTH, LESSER_WORTH, SPARE_WORTH, share_budget
 from node.contexts.work import findings
-from node.contexts.work.earlier_work import add_close_exchanges, add_exchanges_of_hits
+from node.contexts.work.earlier_work import add_close_exchanges, exchanges_of_hits
 from node.contexts.work.last_sessions import add_last_sessions
 from node.contexts.work.notes import matching_notes, newest_notes
 from node.contexts.work.rules import read_rules
 
 MAX_START_CHARS: Final = 2_300
 """The hook adds a few sentences of its own."""
+MORE: Final = "{} more did not fit. Recall them with other words."
+MAX_COUNTED: Final = 999
+MIN_ROOM_FOR_MORE: Final = 250
+"""In fewer tokens, that line would displace too much."""
 
 
 async def fill(draft: ContextDraft) -> None:
@@ -31,27 +36,31 @@ async def fill(draft: ContextDraft) -> None:
 
 async def _fill_for_chat(draft: ContextDraft) -> None:
     """A chat, or an agent of a team. Each context replaces the last, so it may fill its budget."""
-    budget = draft.wanted.max_tokens
-    packing = draft.packing
-    has_opening = draft.background.has_opening
-    is_opening_wanted = has_opening and draft.wanted.with_opening
-    has_colleagues = findings.are_due(draft)
-
     history = await History.read(draft)
     draft.add_each(await draft.first_entries())
-    if is_opening_wanted:
-        # A prompt that also names a subject needs room for what was said about it.
-        history.add(budget - budget // (4 if history.has_clear_hit else 2))
-        await history.add_opening(budget)
-    if has_colleagues and not history.has_clear_hit:
-        history.add(budget // 2)  # weak matches, such as routine notes, must leave room
-        await findings.add(draft, history.is_secret)
-    history.add(budget)
-    if has_opening and not is_opening_wanted and packing.tokens < budget // 2:
-        await history.add_opening(budget // 2)
-    if has_colleagues and history.has_clear_hit and not packing.is_full:
-        await findings.add(draft, history.is_secret)
-    history.finish()
+    sources = [*history.sources(), *await library_sources(draft, history.updates_of)]
+    has_subject = history.has_clear_hit
+    if draft.background.has_opening:
+        wanted_worth = LESSER_WORTH if has_subject else FULL_WORTH
+        sources.append(history.opening(wanted_worth if draft.wanted.with_opening else SPARE_WORTH))
+    if findings.are_due(draft):
+        worth = SPARE_WORTH if has_subject else LESSER_WORTH
+        sources.append(findings.offers(draft, worth, history.is_secret))
+    async with _saying_what_is_left(draft):
+        await share_budget(draft.packing, sources)
+        history.finish()
+
+
+@asynccontextmanager
+async def _saying_what_is_left(draft: ContextDraft) -> AsyncIterator[None]:
+    """Keep room for the line that counts what did not fit, and end the context with that line."""
+    packing = draft.packing
+    has_line = draft.has_search and packing.room >= MIN_ROOM_FOR_MORE
+    packing.end_with(MORE.format(MAX_COUNTED) if has_line else "")
+    yield
+    draft.omitted = {each for each in draft.omitted if each not in packing}
+    count = min(len(draft.omitted), MAX_COUNTED)
+    packing.end_with(MORE.format(count) if has_line and count else "")
     # Excluded entries are removed only now, so that no weaker entry has taken their room.
     packing.remove(draft.wanted.exclude)
 
@@ -81,7 +90,9 @@ async def _fill_for_coding_prompt(draft: ContextDraft) -> None:
     if draft.has_search and draft.wanted.adds_up:
         await add_close_exchanges(draft)
     elif draft.has_search:
-        await add_exchanges_of_hits(draft)
+        sources = [*await library_sources(draft, lambda _: ()), *await exchanges_of_hits(draft)]
+        async with _saying_what_is_left(draft):
+            await share_budget(draft.packing, sources)
     draft.add_each([*notes, *rules])
     if draft.background.has_opening:
         await add_last_sessions(draft)

@@ -66,6 +66,8 @@ class ContextDraft:
         self.profile: Profile = {}
         self.omitted: set[MemoryId] = set()
         """The constraints, entries of the profile and hits that did not fit."""
+        self.in_threads: set[MemoryId] = set()
+        """The notes that came only because they belong with a better one."""
         self.degraded: list[str] = []
 
     @cached_property

@@ -7,11 +7,12 @@ from datetime import UTC, datetime
 
 import msgspec
 
-from node.contexts.packing import Conversation, Entry, Section
+from node.contexts.packing import Conversation, Entry, Section, Shelf
 from node.search.conflicts import Rivals, rivals_of
 from node.search.context import SearchContext
 from node.search.verdicts import DERIVED, NO_VERDICT, Verdicts
 from storage.conversations import TURN
+from storage.file_names import file_of
 from storage.filters import CONVERSATION, repository_of
 from storage.model import NO_DETAILS, AgentProfile, Details, Memory, MemoryId, Resident, to_ms
 from storage.postgres.pool import Tx
@@ -90,7 +91,7 @@ class Entries(msgspec.Struct, frozen=True):
     ) -> Entry:
         """The entry of a whole memory; `path` is that of a claim."""
         details = memory.details or NO_DETAILS
-        label = path or details.who
+        label = path or details.who or file_of(details.sequence, details.source_id)
         verdict = self.verdicts.get(memory.id, NO_VERDICT)
         dated = verdict.dated
         is_claim = memory.type == CLAIM and details.source_type in DERIVED
@@ -120,6 +121,13 @@ class Entries(msgspec.Struct, frozen=True):
             endings=verdict.endings,
             period=_period_of(memory, said_at) if is_claim else "",
         )
+
+    def shelf_of(self, memory: Resident) -> Shelf:
+        """Where a section or a record is listed: under its file, or else its type."""
+        details = memory.details or NO_DETAILS
+        title = file_of(details.sequence, details.source_id) or f"{memory.type} records"
+        origin = self._origin(memory, is_teams=False).removeprefix("from ")
+        return Shelf(f"{title} ({origin})" if origin else title, details.who)
 
     def of_summary(
         self, text: str, label: str | None, sources: Sequence[Resident], *, is_excerpt: bool

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from node.contexts.request import is_own_turn
+from node.contexts.sharing import SPARE_WORTH
 from node.contexts.small_talk import is_pleasantry
 from node.search.hits import RecallHit
 from node.search.recall import RecallResult
@@ -54,6 +55,15 @@ def rated_hits(recalls: Sequence[RecallResult], hidden: Session | None, floor: f
 def least_relevance(of_hits: Iterable[float], floor: float) -> float:
     """The relevance that a hit needs, given that of all hits and the model's floor."""
     return max(floor, MIN_SHARE_OF_BEST * max(of_hits, default=0.0))
+
+
+def worth_of(share: float, relevance: float) -> float:
+    """What a source is worth whose best hit has this share and relevance; see `sharing.py`."""
+    return max(share * min(relevance / CLEAR_RELEVANCE, 1), SPARE_WORTH)
+
+
+def worth_of_best(hits: Iterable[RatedHit]) -> float:
+    return max((worth_of(each.share, each.hit.relevance) for each in hits), default=SPARE_WORTH)
 
 
 def is_update(hit: RecallHit) -> bool:

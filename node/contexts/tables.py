@@ -86,6 +86,8 @@ class Tables:
         filters: Filters,
         queries: Sequence[PreparedQuery],
         given: Sequence[Resident],
+        *,
+        superseded: bool = False,
     ) -> None:
         self.context = context
         self.viewer = viewer
@@ -99,7 +101,7 @@ class Tables:
             wanted=0,
             viewer=viewer,
             filters=anywhere,
-            superseded=filters.as_of is not None,
+            superseded=superseded or filters.as_of is not None,
             question=queries[-1].question if queries else NO_QUESTION,
             writes=queries[0].writes if queries else None,
         )
@@ -107,6 +109,11 @@ class Tables:
         self._passes_anywhere = ResidentFilter(prepared, now_ms(context))
         self.lacks_older = False
         """Whether the cold index was not usable, and older memories were left out for that."""
+
+    def with_superseded(self) -> Tables:
+        """The same memories, and those that they have replaced."""
+        given = list(self.given.values())
+        return Tables(self.context, self.viewer, self.filters, self.queries, given, superseded=True)
 
     async def columns[T](self, copy: Callable[[View], T], find_without_index: FindIds) -> T:
         """Return what `copy` takes from the rows.

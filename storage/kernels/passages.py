@@ -104,7 +104,8 @@ def _break_before(text: str, at: cython.Py_ssize_t) -> cython.int:
     last: cython.Py_UCS4 = text[at - 1]
     previous: cython.Py_UCS4 = text[at - 2]
     if last == "\n":
-        return PARAGRAPH_BREAK if previous == "\n" else SENTENCE_BREAK
+        is_item: cython.bint = at + 1 < len(text) and text[at] in "-*+" and text[at + 1] == " "
+        return PARAGRAPH_BREAK if previous == "\n" or is_item else SENTENCE_BREAK
     if last == " ":
         return SENTENCE_BREAK if previous in ".!?؟" else WORD_BREAK
     return SENTENCE_BREAK if last in "。！？" else NO_BREAK

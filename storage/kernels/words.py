@@ -508,6 +508,21 @@ def weigh_equally(counts, total):
     return [1.0] * len(counts)
 
 
+def word_scores(scope: Scope, words, weigh, places):
+    """The BM25 score of each place, and the rarity of each word. `weigh` is as for `Matches`."""
+    matches: Matches = Matches(scope, words, weigh)
+    wanted = checked_rows(places, scope.size)
+    count: cython.Py_ssize_t = len(places)
+    scores = np.zeros(count, np.float32)
+    cells = cython.cast(cython.p_float, address(scores, 4, count))
+    at: cython.Py_ssize_t
+    for at in range(count):
+        tally = matches.tally_of(wanted[at], False)
+        if tally != cython.NULL:
+            cells[at] = tally.score
+    return scores, [matches.rarities[at] for at in range(matches.rarities.size())]
+
+
 def word_bits(scope: Scope, words, places):
     """For each place, a bit for each of the first 64 words that its row has."""
     matches: Matches = Matches(scope, words, weigh_equally)

@@ -1,5 +1,5 @@
 from array import array
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import numpy as np
 from numpy.typing import NDArray
@@ -51,6 +51,12 @@ class Packed(Postings):
     def __init__(self, terms: list[bytes | None], average: float = 0.0) -> None: ...
 
 def weigh_equally(counts: list[int], total: int) -> list[float]: ...
+def word_scores(
+    scope: Scope,
+    words: Sequence[Sequence[str]],
+    weigh: Callable[[list[int], int], list[float]],
+    places: NDArray[np.int32],
+) -> tuple[NDArray[np.float32], list[float]]: ...
 def word_bits(
     scope: Scope, words: Sequence[Sequence[str]], places: NDArray[np.int32]
 ) -> NDArray[np.uint64]: ...

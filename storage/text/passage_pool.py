@@ -49,9 +49,14 @@ def letters() -> NDArray[np.uint32]:
 class PassagePool:
     """Arrays with an item for each passage. `keywords` has the forms of up to 64 words."""
 
-    def __init__(self, texts: Sequence[str], keywords: Sequence[tuple[str, ...]]) -> None:
+    def __init__(
+        self,
+        texts: Sequence[str],
+        keywords: Sequence[tuple[str, ...]],
+        most_bytes: int = PASSAGE_BYTES,
+    ) -> None:
         self._passages = Passages(
-            map(full_text_part, texts), letters(), PASSAGE_BYTES, _forms(keywords), len(keywords)
+            map(full_text_part, texts), letters(), most_bytes, _forms(keywords), len(keywords)
         )
         texts_of, starts, ends, word_counts, tokens, fingerprints = self._passages.columns()
         self.texts = texts_of
@@ -72,17 +77,25 @@ class PassagePool:
         """Where a passage is in its text."""
         return Span(self._starts.item(passage), self._ends.item(passage))
 
+    def keyword_counts(self) -> NDArray[np.int32]:
+        """How often each passage, in a row, has each keyword."""
+        return self._passages.keyword_counts()
+
     def matches(self, weights: Sequence[float] | None = None) -> NDArray[np.float64]:
         """The BM25 score of each passage, with a further weight for each keyword if given."""
-        counts = self._passages.keyword_counts()
+        counts = self.keyword_counts()
         spreads = (counts > 0).sum(axis=0)
         rarities = np.log1p((len(self) - spreads + 0.5) / (spreads + 0.5))
+        return self.scores(counts, rarities if weights is None else rarities * weights)
+
+    def scores(
+        self, counts: NDArray[np.number], rarities: NDArray[np.float64]
+    ) -> NDArray[np.float64]:
+        """BM25 for passages that have the keywords this often, by rarities from elsewhere."""
         mean_words = self._word_counts.sum() / max(len(self), 1)
         saturation = K1 * (1 - B + B * self._word_counts / max(mean_words, 1.0))
         impacts = counts / (counts + saturation[:, np.newaxis])
-        found: NDArray[np.float64] = np.einsum(
-            "ij,j->i", impacts, rarities if weights is None else rarities * weights
-        )
+        found: NDArray[np.float64] = np.einsum("ij,j->i", impacts, rarities)
         return found
 
     def counts_by_text(self) -> NDArray[np.float64]:

@@ -13,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from node.contexts.columns import NONE, Floats, Mask, Places, id_of, places_in, previous_turns
+from node.contexts.library import shelves
 from storage import filter_columns, row_table
 from storage.filter_columns import Condition
 from storage.model import MemoryId, Resident, Viewer
@@ -81,7 +82,7 @@ class Candidates:
         self.is_own: Mask = of_user & self._rows_meeting(
             filter_columns.AGENT.one_of([viewer.agent_id])
         )
-        self.is_turn: Mask = (rows["speakers"] != 0) & (rows["sequences"] != 0)
+        self.is_turn: Mask = shelves.are_turns(rows)
         self.is_history: Mask = self.is_own & self.is_turn if viewer.user_id is None else of_user
         self.is_pinned: Mask = traits & row_table.PINNED > 0
         self.by_user: Mask = of_user & (traits & row_table.OWN_WORDS > 0)

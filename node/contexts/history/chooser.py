@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from math import inf
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from node.contexts.columns import NONE, Places, places_in
+from node.contexts.columns import NONE, Places
 from node.contexts.draft import ContextDraft
 from node.contexts.history.offers import ENTRIES_WITH_UPDATE, Offers
 from node.contexts.history.passage_options import PassageOptions
@@ -17,10 +18,10 @@ from node.contexts.history.values import MIN_COUNTED_CHARS
 from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS
 from node.contexts.packing import Entry, Section
 from node.contexts.secret_texts import has_secret
+from node.contexts.sharing import Offer, Source
 from node.contexts.small_talk import is_pleasantry
 from node.contexts.standing import Standing
 from node.contexts.tokens import estimate_entry_tokens
-from node.contexts.work.passages import RunPassages
 from node.search.ranking.periods import DAY_MS
 from storage.model import NO_DETAILS
 from storage.text.cues import Weight
@@ -29,11 +30,6 @@ from storage.text.quotes import is_short
 MAX_GENERAL_COUNTED_CHARS: Final = 100
 """A general memory is valued as if it had at most this length. It is seldom a short fact, and it
 has already passed the relevance floor."""
-GENERAL_SHARE: Final = 1 / 4
-"""The share of the budget within which general memories compete with a user's history."""
-MAX_GENERAL_SHARE: Final = 1 / 2
-"""The best general memory alone competes within this share. Without a clear hit, it is also the
-limit for all of them, so that weak matches do not fill the context."""
 VITAL_SHARE: Final = 1 / 3
 """The share of the budget within which vital and pinned entries come before all others."""
 MAX_QUOTATION_CHARS: Final = 2_000
@@ -50,16 +46,12 @@ class Options(NamedTuple):
     texts: list[str]
     """The candidate's whole text, a passage from it, or the profile's quotation from it."""
     weights: list[int]
+    are_general: list[bool]
+    """Marks what is neither the history nor the profile."""
+    vital: int
+    """The number of leading options that come before those of any source."""
     choices: dict[int, int]
     """See `PassageOptions.choices`."""
-
-
-class _GeneralOption(NamedTuple):
-    """An option from a memory that is not part of the user's history."""
-
-    rank: int
-    candidate: int
-    tokens: int
 
 
 class Chooser:
@@ -76,12 +68,9 @@ class Chooser:
         self._profile = {key: each for key, each in listed if each.kind != "constraint"}
         # A profile on its own lists claims and statements, since a person may remove either.
         self.repeats = Repeats(draft.profile if "memories" in sections else {}, self._candidates)
-        self._team = None
-        if (team := offers.team) is not None:
-            self._team = RunPassages(draft, team.runs, team.hits, offers.prompt_words)
 
     def options(self, with_passage: Collection[int]) -> Options:
-        """List the options by descending value; general memories beyond their share come last.
+        """List the options by descending value.
 
         Of the long texts that match the prompt, only those in `with_passage` get a passage.
         """
@@ -123,22 +112,18 @@ class Chooser:
         for at, share in self._offers.named_claims.items():
             values[places == at] += NAMED_CLAIM_BONUS * share
         order = np.lexsort((-places, -values))  # of equal ones, the newest first
-        order = self._with_vital_first(order, weights, texts)
-        general = []
-        for rank in places_in(is_general[order]).tolist():
-            option = order.item(rank)
-            tokens = estimate_entry_tokens(texts[option])
-            general.append(_GeneralOption(rank, candidate=places.item(option), tokens=tokens))
-        postponed, dropped = self._beyond_general_share(general)
-        is_ahead = np.ones(len(order), np.bool_)
-        is_ahead[postponed + dropped] = False
-        order = np.concatenate((order[is_ahead], order[postponed]))
-        ordered = [texts[at] for at in order.tolist()]
+        vital = self._vital(order, weights, texts)
+        ranked = [*vital, *(at for at in order.tolist() if at not in vital)]
         return Options(
-            places[order].tolist(), ordered, weights[order].tolist(), passage_options.choices
+            places[ranked].tolist(),
+            [texts[at] for at in ranked],
+            weights[ranked].tolist(),
+            is_general[ranked].tolist(),
+            len(vital),
+            passage_options.choices,
         )
 
-    def _with_vital_first(self, order: Places, weights: Places, texts: Sequence[str]) -> Places:
+    def _vital(self, order: Places, weights: Places, texts: Sequence[str]) -> list[int]:
         """No number of instructions or better matches displaces an allergy."""
         tokens_left = self._wanted.max_tokens * VITAL_SHARE
         first = []
@@ -148,11 +133,7 @@ class Chooser:
                 if tokens <= tokens_left:
                     first.append(option)
                     tokens_left -= tokens
-        if not first:
-            return order
-        is_later = np.ones(len(order), np.bool_)
-        is_later[first] = False
-        return np.concatenate((np.array(first, np.intp), order[is_later[order]]))
+        return first
 
     def _substantial_last_turns(self) -> list[int]:
         """The last turns that are more than a short remark, starting with the very last."""
@@ -161,34 +142,6 @@ class Chooser:
         return [
             at for at in last if len(texts[at]) > MIN_COUNTED_CHARS and not is_pleasantry(texts[at])
         ]
-
-    def _beyond_general_share(
-        self, options: Sequence[_GeneralOption]
-    ) -> tuple[list[int], list[int]]:
-        """The ranks of the general options that move to the end, and of those that are left out.
-
-        With a budget of 1,000 and three options of 200 tokens, the first keeps its rank. The second
-        exceeds `GENERAL_SHARE` and moves to the end. The third exceeds `MAX_GENERAL_SHARE`, and is
-        left out unless some hit is clearly relevant.
-        """
-        budget = self._wanted.max_tokens
-        postponed: list[int] = []
-        dropped: list[int] = []
-        tokens_of: dict[int, int] = {}  # by candidate, since a whole text replaces its passage
-        for option in options:
-            counted_tokens = tokens_of.get(option.candidate, 0)
-            own_tokens = max(option.tokens, counted_tokens)
-            other_tokens = sum(tokens_of.values()) - counted_tokens
-            total_tokens = other_tokens + own_tokens
-            if total_tokens <= budget * MAX_GENERAL_SHARE:
-                tokens_of[option.candidate] = own_tokens
-                if other_tokens and total_tokens > budget * GENERAL_SHARE:
-                    postponed.append(option.rank)
-            elif self._offers.has_clear_hit:
-                postponed.append(option.rank)
-            else:
-                dropped.append(option.rank)
-        return postponed, dropped
 
     def _profile_by_candidate(self) -> dict[int, Standing]:
         """The entries of the profile, by candidate."""
@@ -227,53 +180,28 @@ class Chooser:
         who = (memory.details or NO_DETAILS).who
         return day, who, memory.content.strip(), self._candidates.question(at)
 
-    def take(self, options: Options, limit: int) -> None:
-        """Fill the context up to `limit` tokens with options, and with a team's passages.
-
-        The options have their share of the room first, and then what the passages leave.
-        """
-        offers = self._offers
-        if self._team is not None and offers.team is not None:
-            room = self._packing.tokens_left(limit)
-            self._take_options(
-                options, limit - round(room * (1 - offers.share_beside(offers.team)))
-            )
-            self._team.take(self._limit_for_team(self._team.tokens, limit))
-        self._take_options(options, limit)
-
-    def _limit_for_team(self, team_tokens: int, limit: int) -> int:
-        """Like general memories, passages get more than half of the budget only for a clear hit."""
-        if self._offers.has_clear_hit:
-            return limit
-        other_tokens = self._packing.tokens - team_tokens
-        return min(limit, max(other_tokens, 0) + self._wanted.max_tokens // 2)
-
-    def _take_options(self, options: Options, limit: int) -> None:
-        """Add each option that fits into `limit` tokens, with the entries that belong to it."""
+    async def offers(self, options: Options, worth: float, *, is_general: bool) -> Source:
+        """Offer the options of the history, or the others, each with what belongs to it."""
         candidates = self._candidates
         packing = self._packing
         # In reverse, so that the best option of a candidate overwrites its others.
         best_text = dict(zip(options.places[::-1], options.texts[::-1], strict=True))
-        room_chars = packing.characters_left(limit)
+        room_chars = packing.characters_left(packing.max_tokens)
         quoted = {candidates.index.get(each.ids[0]) for each in packing.entries if each.is_excerpt}
         with_update = list(dict.fromkeys(options.places))[:ENTRIES_WITH_UPDATE]
         menu_of = {choice: menu for menu, choice in options.choices.items() if menu in best_text}
 
-        for at, text, weight in zip(options.places, options.texts, options.weights, strict=True):
+        for rank, at in enumerate(options.places):
+            text = options.texts[rank]
             freed_chars = MAX_QUOTATION_CHARS if at in quoted else 0
-            if len(text) > room_chars + freed_chars:
+            if options.are_general[rank] != is_general or len(text) > room_chars + freed_chars:
                 continue
-            if not weight and is_pleasantry(text) and is_pleasantry(candidates.question(at) or ""):
-                continue
-            if not weight and self._offers.is_filler(at):
+            if not options.weights[rank] and self._says_nothing(at, text):
                 continue
             group = self._entries_for(at, text)
             if not group:
                 continue
-            for later in (*self._offers.corrections.of(at), *self._successors_of(group)):
-                group += self._entries_for(
-                    later, best_text.get(later) or candidates.memories[later].content
-                )
+            group += self._updates_of(at, group, best_text)
             choice = options.choices.get(at, NONE)
             if choice in best_text:
                 group += self._entries_for(choice, best_text[choice])
@@ -281,15 +209,31 @@ class Chooser:
                 update = self._offers.values.successor(at, best_text)
                 if update is not None:
                     group += self._entries_for(update, best_text[update])
-            if not packing.add(group, limit):
-                continue
+            offer = Offer(inf if rank < options.vital else worth, estimate_entry_tokens(text))
+            if (yield offer) and packing.add(group):
+                if at in menu_of:  # "the second one" means little without the list before it
+                    menu = menu_of[at]
+                    packing.add(self._entries_for(menu, best_text[menu]))
+                self.repeats.drop_from(packing, group)
+                quoted.update(candidates.index[each.ids[0]] for each in group if each.is_excerpt)
+            room_chars = packing.characters_left(packing.max_tokens)
 
-            if at in menu_of:  # "the second one" means little without the list before it
-                menu = menu_of[at]
-                packing.add(self._entries_for(menu, best_text[menu]), limit)
-            self.repeats.drop_from(packing, group)
-            room_chars = packing.characters_left(limit)
-            quoted.update(candidates.index[entry.ids[0]] for entry in group if entry.is_excerpt)
+    def _says_nothing(self, at: int, text: str) -> bool:
+        is_small_talk = is_pleasantry(text) and is_pleasantry(self._candidates.question(at) or "")
+        return is_small_talk or self._offers.is_filler(at)
+
+    def updates_of(self, entry: Entry) -> list[Entry]:
+        """What must come with an entry that another source has chosen."""
+        return self._updates_of(self._candidates.index.get(entry.ids[0], NONE), [entry], {})
+
+    def _updates_of(self, at: int, group: Sequence[Entry], texts: Mapping[int, str]) -> list[Entry]:
+        """The corrections of a candidate, and what is true instead of its outdated entries."""
+        memories = self._candidates.memories
+        return [
+            entry
+            for later in (*self._offers.corrections.of(at), *self._successors_of(group))
+            for entry in self._entries_for(later, texts.get(later) or memories[later].content)
+        ]
 
     def _successors_of(self, entries: Sequence[Entry]) -> list[int]:
         """What is true instead of outdated entries, as far as it matches the prompt."""

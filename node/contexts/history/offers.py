@@ -1,8 +1,8 @@
 """Which candidates a context may show, as far as their columns and the hits tell. No IO.
 
 A person's history fills the budget, since a prompt often needs a fact with which it shares no word.
-General memories have to be relevant. The turns of teams' conversations compete as passages instead;
-see `work/passages.py`.
+Claims and other people's turns have to be relevant. Teams' conversations and the library are
+sources of their own; see `work/passages.py` and `library/source.py`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ from node.contexts.draft import ContextDraft
 from node.contexts.history.candidates import Candidates
 from node.contexts.history.corrections import Corrections
 from node.contexts.history.values import Values
-from node.contexts.hits import CLEAR_RELEVANCE, combined_score, is_update, least_relevance
+from node.contexts.hits import CLEAR_RELEVANCE, is_update, least_relevance
+from node.contexts.library.shelves import are_in_library
 from node.contexts.small_talk import is_pleasantry, says_little
 from node.contexts.standing import claims_named_in
 from node.contexts.work.team_turns import Team
@@ -42,10 +43,6 @@ MATCHING_TEXTS: Final = 8
 """The number of texts with the prompt's rarest words that are also offered as a passage."""
 COMPOUND_TEXTS: Final = 4
 """The number of long hits that are searched for compounds, such as "houseboat" for "house"."""
-MIN_SHARE_BESIDE_TEAM: Final = 1 / 4
-"""A team's passages and the other memories can each count on this share of the budget."""
-MIN_SHARE_OF_USER: Final = 1 / 2
-"""The share that a user's history keeps beside conversations that belong to no user."""
 
 
 class WordMatches(NamedTuple):
@@ -150,14 +147,6 @@ class Offers:
         found |= asks[candidates.previous] & (candidates.previous != NONE)
         return found
 
-    def share_beside(self, team: Team) -> float:
-        """The share of the room that other memories may take before the team's passages."""
-        best = max((hit.score for hit in self.hits.values()), default=0.0) or 1.0
-        score = combined_score(x.score / best for at, x in self.hits.items() if self.is_offered[at])
-        is_general = self.candidates.has_user and not team.runs[0].name.is_personal
-        least = MIN_SHARE_OF_USER if is_general else MIN_SHARE_BESIDE_TEAM
-        return min(max(score / (score + team.best_score), least), 1 - MIN_SHARE_BESIDE_TEAM)
-
     def _turns_of_teams(self, team: Team) -> Mask:
         """Mark the turns that the reader gets only as passages of the chosen conversations.
 
@@ -180,7 +169,7 @@ class Offers:
         is_offered[relevant] = True
         if self._is_teams is not None:
             is_offered &= ~self._is_teams
-        return is_offered & ~self.is_hidden
+        return is_offered & ~self.is_hidden & ~are_in_library(self.candidates.columns.rows)
 
     def _offer_named_claims(self) -> None:
         """These include claims that are over, such as last year's trips."""

@@ -4,7 +4,7 @@ CandidateReader  copies the columns of the history, the profile and the hits
 TeamReader       picks the turns of the teams' conversations to which the hits lead
 Offers           decides which of those candidates may be shown, and values them
 Shortlist        picks the few whose texts are worth reading
-Chooser          ranks their whole texts and passages, and adds the best to the packing
+Chooser          ranks their whole texts and passages, and offers the best
 """
 
 from __future__ import annotations
@@ -19,8 +19,11 @@ from node.contexts.history.opening import read_opening, recent_entries, summary_
 from node.contexts.history.profile import profile_of
 from node.contexts.history.rows import CandidateReader
 from node.contexts.history.shortlist import Shortlist
+from node.contexts.hits import RatedHit, worth_of_best
 from node.contexts.request import is_own_turn
 from node.contexts.secret_texts import has_secret
+from node.contexts.sharing import FULL_WORTH, LESSER_WORTH, Offer, Source, offer_of
+from node.contexts.work.passages import RunPassages
 from node.contexts.work.team_rows import TeamReader
 from node.sessions.summaries import EXTRACTIVE
 from storage.model import Memory, MemoryId, Resident
@@ -42,6 +45,7 @@ class History:
         self._chooser = Chooser(draft, shortlist.offers)
         self._options = self._chooser.options(shortlist.with_passage)
         self.has_clear_hit = shortlist.offers.has_clear_hit
+        self.updates_of = self._chooser.updates_of
 
     @classmethod
     async def read(cls, draft: ContextDraft) -> History:
@@ -65,9 +69,26 @@ class History:
         draft.profile = profile_of(draft, candidates, offers.corrections)
         return cls(draft, reader, shortlist)
 
-    def add(self, limit: int) -> None:
-        """Add the best options, up to `limit` tokens."""
-        self._chooser.take(self._options, limit)
+    def sources(self) -> list[Source]:
+        """The history with the profile, the other hits, and the conversations of teams."""
+        draft = self._draft
+        offers = self._offers
+        of_history: list[RatedHit] = []
+        of_others: list[RatedHit] = []
+        for at, hit in offers.hits.items():
+            if offers.is_offered[at] and (rated := draft.hits.get(hit.memory.id)):
+                (of_history if offers.is_history[at] else of_others).append(rated)
+        # A prompt often needs a fact about its user with which it shares no word.
+        least = FULL_WORTH if offers.candidates.has_user else LESSER_WORTH
+        worth = max(worth_of_best(of_history), least)
+        sources = [self._chooser.offers(self._options, worth, is_general=False)]
+        if any(self._options.are_general):
+            worth = FULL_WORTH if offers.named_claims else worth_of_best(of_others)
+            sources.append(self._chooser.offers(self._options, worth, is_general=True))
+        if (team := offers.team) is not None:
+            passages = RunPassages(draft, team.runs, team.hits, offers.prompt_words)
+            sources.append(passages.offers(worth_of_best(team.hits.values())))
+        return sources
 
     def is_secret(self, memory: Resident | Memory) -> bool:
         """Whether a memory has a secret, also when it is read as an answer."""
@@ -75,10 +96,12 @@ class History:
         question = candidates.question(candidates.index.get(memory.id, NONE))
         return has_secret(memory.content[:EXAMINED], question)
 
-    async def add_opening(self, limit: int) -> None:
-        """Tell where the last session ended: add its summary, and the newest memories."""
+    async def opening(self, worth: float) -> Source:
+        """Tell where the last session ended: offer its summary, and the newest memories."""
         draft = self._draft
         packing = draft.packing
+        if not (yield Offer(worth)) or packing.is_full:  # so that a full context saves a query
+            return
         candidates = self._offers.candidates
         opening = await draft.entries.context.db.read(read_opening, draft)
         await self._reader.read_texts(candidates, candidates.exchanges_of(opening.ids))
@@ -94,12 +117,12 @@ class History:
             left_out |= self._chooser.repeats.dropped
             left_out |= {each.id for each in summary.sources if self.is_secret(each)}
             entry = summary_entry(draft.entries, summary, left_out)
-            if entry is not None and packing.add([entry], limit):
+            if entry is not None and (yield offer_of(entry, worth)) and packing.add([entry]):
                 summarised.update(entry.ids)
                 break
         for entry in recent:
-            if entry.ids[0] not in summarised:
-                packing.add([entry], limit)
+            if entry.ids[0] not in summarised and (yield offer_of(entry, worth)):
+                packing.add([entry])
 
     def finish(self) -> None:
         """Drop what the context has twice, and note what it lacks."""

@@ -11,7 +11,8 @@ import numpy as np
 
 from node.contexts.columns import Mask, Places, highest, id_of, places_in
 from node.contexts.draft import ContextDraft
-from node.contexts.hits import CLEAR_RELEVANCE, combined_score
+from node.contexts.hits import combined_score, worth_of_best
+from node.contexts.sharing import Source
 from node.contexts.tables import View
 from node.contexts.work.exchanges import Exchanges
 from node.contexts.work.passages import RunPassages
@@ -133,18 +134,18 @@ def _answer_bytes(run: Run) -> int:
     return sum(len(each.content.encode()) for each in answers)
 
 
-async def add_exchanges_of_hits(draft: ContextDraft) -> None:
-    """For a caller that asks: add passages from the exchanges with relevant hits, as of any run."""
+async def exchanges_of_hits(draft: ContextDraft) -> list[Source]:
+    """For a caller that asks: passages from the exchanges with relevant hits, as of any run."""
     words = searched_words(draft.tables.queries[0].question.topic_words)
     found = await draft.tables.columns(
         partial(_runs_of_hits, draft, words), partial(_ids_without_index, draft)
     )
-    if runs := [each for each in await _read(draft, found) if each.turns]:
-        budget = draft.wanted.max_tokens
-        has_clear_hit = any(each.hit.relevance >= CLEAR_RELEVANCE for each in draft.hits.values())
-        limit = budget if has_clear_hit else draft.packing.tokens + budget // 2
-        RunPassages(draft, runs, draft.hits, words).take(min(limit, budget))
-        draft.packing.remove(draft.wanted.exclude)
+    runs = [each for each in await _read(draft, found) if each.turns]
+    if not runs:
+        return []
+    turns = {id_of(turn) for each in runs for turn in each.turns}
+    worth = worth_of_best(each for key, each in draft.hits.items() if key in turns)
+    return [RunPassages(draft, runs, draft.hits, words).offers(worth)]
 
 
 def _runs_of_hits(draft: ContextDraft, words: Words, view: View) -> list[Run]:

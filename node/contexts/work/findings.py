@@ -13,6 +13,7 @@ import numpy as np
 from node.contexts.draft import ContextDraft
 from node.contexts.entries import Entries
 from node.contexts.request import ContextRequest
+from node.contexts.sharing import Offer, Source, offer_of
 from node.contexts.small_talk import is_pleasantry, is_trace
 from storage.model import Resident
 from storage.postgres.pool import Tx
@@ -32,13 +33,19 @@ def are_due(draft: ContextDraft) -> bool:
     return draft.entries.context.agents.has_colleagues(agent)
 
 
-async def add(draft: ContextDraft, is_secret: Callable[[Resident], bool]) -> None:
-    """Add the findings that fit."""
+async def offers(
+    draft: ContextDraft, worth: float, is_secret: Callable[[Resident], bool]
+) -> Source:
+    """The findings, the newest first."""
+    if not (yield Offer(worth)) or draft.packing.is_full:  # so that a full context saves a query
+        return
     found = await draft.entries.context.db.read(_read, draft.entries, draft.wanted)
     await draft.read_marks(found)
     for finding in found:
         if finding.id not in draft.packing and not is_secret(finding):
-            draft.packing.add([draft.entries.of("recent", finding)])
+            entry = draft.entries.of("recent", finding)
+            if (yield offer_of(entry, worth)):
+                draft.packing.add([entry])
 
 
 async def _read(tx: Tx, entries: Entries, wanted: ContextRequest) -> list[Resident]:

@@ -10,6 +10,7 @@ import numpy as np
 from node.contexts.columns import column_at, highest, places_in
 from node.contexts.draft import ContextDraft
 from node.contexts.hits import CLEAR_RELEVANCE, is_update
+from node.contexts.library.shelves import is_in_library
 from node.contexts.packing import Entry
 from node.contexts.secret_texts import has_secret
 from node.contexts.small_talk import is_trace
@@ -32,13 +33,16 @@ MIN_NOTE_RELEVANCE: Final = CLEAR_RELEVANCE * 2 / 3
 async def matching_notes(draft: ContextDraft) -> list[Entry]:
     """The hits that are no turns and that the model has yet to get, the best first.
 
-    Without being asked, the context has only clear matches, and no summary beside its turns.
+    Without being asked, the context has only clear matches, and no summary beside its turns. A
+    caller that asks gets the library from its own sources.
     """
     if not draft.has_search:
         return []
     hits = [x.hit for x in draft.hits.values() if x.is_relevant and not _is_turn(x.hit.memory)]
     if draft.wanted.adds_up:
         hits = [each for each in hits if _is_clear_note(each, draft.wanted.query)]
+    else:
+        hits = [each for each in hits if not is_in_library(each.memory)]
     await draft.read_marks(each.memory for each in hits)
     words = searched_words(draft.tables.queries[0].question.topic_words)
     keywords = keywords_of(words, [1.0] * len(words))

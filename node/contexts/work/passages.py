@@ -17,6 +17,7 @@ from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS, RatedHits
 from node.contexts.packing import Entry
 from node.contexts.request import LAST_TURNS, is_own_turn
 from node.contexts.secret_texts import has_secret
+from node.contexts.sharing import Offer, Source
 from node.contexts.small_talk import is_pleasantry, is_trace
 from node.contexts.work.runs import MIN_OUTCOME_CHARS, Answer, Run, is_request, outcome_among
 from node.contexts.work.team_turns import BEST_CONVERSATIONS
@@ -79,8 +80,6 @@ class RunPassages:
         """The conversations that have a passage in the context."""
         self._outcomes = self._find_outcomes(first_values)
         """The passages with which the best runs end, until they are added."""
-        self.tokens = 0
-        """What the chosen passages take."""
 
     def _list_turns(self) -> list[TurnSignals]:
         """Fill the lists of turns, and return their signals."""
@@ -189,34 +188,32 @@ class RunPassages:
         time = self._turns[requests[-1]].created_ms
         return next(at for at in requests if self._turns[at].created_ms == time)
 
-    def take(self, limit: int) -> None:
-        """Add passages by descending value while the context has fewer than `limit` tokens.
+    async def offers(self, worth: float) -> Source:
+        """Offer the passages by descending value.
 
         Each chosen passage makes the others less novel. Values therefore only fall, and it is
         enough to value the best waiting passage again.
         """
         pool = self._pool
         waiting = self._waiting
-        misfits: list[tuple[float, int]] = []
-        while waiting and len(misfits) < MAX_MISFITS:
+        misfits = 0
+        while waiting and misfits < MAX_MISFITS:
             while self._outcomes and len(self._chosen) >= BEFORE_OUTCOMES:
-                outcome = self._outcomes.pop(0)
-                if self._is_worth_showing(outcome):
-                    self._add(outcome, limit)
+                at = self._outcomes.pop(0)
+                if self._is_worth_showing(at) and (yield Offer(worth, pool.tokens.item(at))):
+                    self._add(at)
             _, at = heappop(waiting)
             value = self._values.item(at) + NOVELTY_WEIGHT * pool.novelty(at)
             if waiting and value < -waiting[0][0]:
                 heappush(waiting, (-value, at))
                 continue
             is_new = self._conversations[pool.texts.item(at)] not in self._begun
-            if misfits and self._begun and is_new:
-                misfits.append((-value, at))  # a scrap is not worth another conversation
-                continue
-            may_fit = pool.tokens.item(at) <= self._packing.tokens_left(limit)
-            if not may_fit or (self._is_worth_showing(at) and not self._add(at, limit)):
-                misfits.append((-value, at))
-        waiting += misfits  # a later call may have more room
-        heapify(waiting)
+            is_scrap = misfits and self._begun and is_new  # not worth another conversation
+            if is_scrap or pool.tokens.item(at) > self._packing.room:
+                misfits += 1
+            elif self._is_worth_showing(at):
+                is_accepted = yield Offer(worth, pool.tokens.item(at))
+                misfits += not (is_accepted and self._add(at))
 
     def _is_worth_showing(self, at: int) -> bool:
         span = self._pool.span(at)
@@ -248,11 +245,11 @@ class RunPassages:
         found = None if turn is None else self._hits.get(turn.id)
         return found is not None and found.hit.coverage >= MIN_COVERAGE_FOR_SECRETS
 
-    def _add(self, at: int, limit: int) -> bool:
+    def _add(self, at: int) -> bool:
         """Add a passage if it fits. The first one of a conversation brings its task."""
         pool = self._pool
         number = pool.texts.item(at)
-        if not self._quote(number, [pool.span(at)], limit):
+        if not self._quote(number, [pool.span(at)]):
             return False
         self._chosen[at] = pool.fingerprints.item(at)
         pool.learn(at)
@@ -261,18 +258,15 @@ class RunPassages:
         if conversation not in self._begun and opening != number:
             parts = best_parts(self._turns[opening].content, self._keywords, TASK_BYTES)
             if parts and all(self._may_quote(opening, each) for each in parts):
-                self._quote(opening, parts, limit)
+                self._quote(opening, parts)
         self._begun.add(conversation)
         return True
 
-    def _quote(self, number: int, parts: Sequence[Span], limit: int) -> bool:
+    def _quote(self, number: int, parts: Sequence[Span]) -> bool:
         """Add these parts to the entry of a turn, if they fit."""
-        packing = self._packing
         parts = [*self._quoted[number], *parts]
-        room = packing.tokens_left(limit)
-        if not packing.add([self._entry(number, parts)], limit):
+        if not self._packing.add([self._entry(number, parts)]):
             return False
-        self.tokens += room - packing.tokens_left(limit)
         self._quoted[number] = parts
         return True
 

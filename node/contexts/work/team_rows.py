@@ -117,14 +117,14 @@ class TeamReader:
         is_wanted, _ = find_labels(labels_of(rows), wanted_labels)
         columns = self._turn_columns(scope, np.sort(places[is_turn & is_wanted]), given)
         now = now_ms(self._context)
-        chosen, best_score = choose_turns(columns, self._request, viewer.agent_id, now)
+        chosen = choose_turns(columns, self._request, viewer.agent_id, now)
         if not chosen:
             return None
 
         is_history = is_own if viewer.user_id is None else HAS_USER.of(rows["kinds"]) > 0
         rows["created"] = column_at(scope, "created", places)
         joint = joint_hours(hours_of(rows)[is_turn], authors[is_turn], is_history[is_turn])
-        return Team(chosen, self._request.hits, best_score, joint)
+        return Team(chosen, self._request.hits, joint)
 
     def _spoken_places(self, scope: Scope, given: ScopePlaces) -> ScopePlaces:
         """The visible rows with a speaker. The large parts are read only for general turns."""

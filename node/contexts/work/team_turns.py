@@ -83,8 +83,6 @@ class Team(NamedTuple):
 
     runs: Sequence[Run]
     hits: RatedHits
-    best_score: float
-    """The `combined_score` of the best conversation."""
     joint_hours: Labels
     """The `hours_of` the reader's history in which several agents have turns."""
 
@@ -107,8 +105,8 @@ class _Found(NamedTuple):
 
 def choose_turns(
     columns: TurnColumns, wanted: TeamRequest, reader: AgentId, now_ms: int
-) -> tuple[list[Run], float]:
-    """The conversations that the context reads, the best first, and the best one's score."""
+) -> list[Run]:
+    """The conversations that the context reads, the best first."""
     found = _conversations(columns, wanted, reader, now_ms)
     lengths = (columns.rows["traits"] & LENGTH).astype(np.intp)
     read_hits = _hits_within_limit(columns, wanted, lengths)
@@ -130,7 +128,7 @@ def choose_turns(
         turns = columns.memories(each.order[ascending])
         score = each.score / found[0].score
         chosen.append(Run(name, score, each.is_chat, len(each.order), ascending, turns))
-    return chosen, found[0].score if found else 0.0
+    return chosen
 
 
 def _conversations(

@@ -1,0 +1,182 @@
+"""Picks the memories of the library that a context reads, from the columns of all."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from node.contexts.columns import (
+    Floats,
+    Mask,
+    Places,
+    ScopePlaces,
+    column_at,
+    highest,
+    id_of,
+    places_in,
+)
+from node.contexts.hits import RatedHits
+from node.contexts.library import shelves
+from node.contexts.tables import Tables, View
+from node.search.prepared_query import PreparedQuery
+from storage.filter_columns import TYPE
+from storage.kernels.tables import Scope
+from storage.kernels.vectors import Centred, cosines_at
+from storage.kernels.words import word_scores
+from storage.model import MemoryId, Resident
+from storage.row_table import LISTED
+from storage.text.passages import searched_words
+from storage.text.question import Words
+from storage.words.bm25 import term_weights
+
+MAX_COMPARED: Final = 1_000
+"""Of a larger source, only the hits and this many best matches by words are compared by meaning."""
+TOKENS_PER_READ: Final = 50
+"""The budget divided by this is the number of memories that are read of each source."""
+MIN_READ: Final = 10
+SEEDS: Final = 3
+"""This many of the best notes bring the others of their threads."""
+READ_PER_SEED: Final = 15
+MEANING_WEIGHT: Final = 0.4
+
+
+class Item(NamedTuple):
+    """A memory of the library, with what the indexes know about it."""
+
+    memory: Resident
+    source: int
+    source_share: float
+    """The share of the library's memories that are from its source."""
+    cosine: float
+    words: float
+    """Its BM25 score, divided by the best one."""
+    has_named_type: bool
+    nearness: tuple[float, ...]
+    """For a note, its cosine to each seed, without what all notes have in common."""
+
+
+class Found(NamedTuple):
+    """What a context considers of the library."""
+
+    items: list[Item]
+    words: Words
+    rarities: list[float]
+    """The weight of each of the `words`."""
+    seeds: list[MemoryId]
+
+
+class _Picked(NamedTuple):
+    memories: list[Resident | MemoryId]
+    values: list[tuple[int, float, float, float, bool, tuple[float, ...]]]
+    """The other fields of each `Item`."""
+    rarities: list[float]
+    seeds: list[MemoryId]
+
+
+async def read_library(tables: Tables, hits: RatedHits, max_tokens: int) -> Found:
+    """The best memories of each source, and the notes near the best notes."""
+    query = tables.queries[0]
+    question = query.question
+    # The words of a date are left out, since a period counts by the dates of the memories.
+    aside = [(each,) for each in sorted(question.names | question.identifiers)]
+    words = searched_words([*question.topic_words, *aside])
+    count = max(max_tokens // TOKENS_PER_READ, MIN_READ)
+    pick = partial(_pick, query, words, hits, count, tables.context.embedder.dimension)
+    picked = await tables.columns(pick, tables.newest_ids)
+    records = await tables.allowed_records(picked.memories)
+    items = [
+        Item(record, *values)
+        for record, values in zip(records, picked.values, strict=True)
+        if record is not None
+    ]
+    return Found(items, words, picked.rarities, picked.seeds)
+
+
+def _pick(
+    query: PreparedQuery, words: Words, hits: RatedHits, count: int, dimension: int, view: View
+) -> _Picked:
+    scope = view.scope
+    places = scope.with_traits(LISTED)
+    rows = {name: column_at(scope, name, places) for name in shelves.ROW_NAMES}
+    is_in_library = shelves.are_in_library(rows)
+    places = places[is_in_library]
+    rows = {name: column[is_in_library] for name, column in rows.items()}
+    sources = shelves.sources_of(rows)
+    sizes = np.bincount(sources)
+    scores, rarities = word_scores(scope, words, partial(term_weights, words), places)
+    scores /= scores.max(initial=0.0) or 1.0
+    has_named_type = _have_named_type(rows["kinds"], words) & (sources == shelves.NOTES)
+    cosines_of_hits = _cosines_of_hits(view, places, hits)
+
+    cosines = np.zeros(len(places), np.float32)
+    is_read = np.zeros(len(places), np.bool_)
+    is_read[list(cosines_of_hits)] = True
+    nearness = np.zeros((0, len(places)), np.float32)
+    seeds = np.zeros(0, np.intp)
+    for source in places_in(sizes).tolist():
+        own = places_in(sources == source)
+        own = np.sort(highest(own, (scores + is_read + has_named_type)[own], MAX_COMPARED))
+        if query.has_vector:
+            cosines[own] = cosines_at(scope, places[own], query.vector).clip(min=0)
+        matches = meaning_and_words(cosines[own], scores[own] + has_named_type[own])
+        is_read[highest(own, matches, count)] = True
+        if periods := query.question.periods:
+            created = column_at(scope, "created", places[own])
+            is_early = created < max(each.end_ms for each in periods)
+            is_read[highest(own[is_early], matches[is_early], count // 2)] = True
+        if source == shelves.NOTES:
+            seeds = highest(own, matches, SEEDS)
+            nearness = np.zeros((len(seeds), len(places)), np.float32)
+            nearness[:, own] = _nearness(scope, places[own], dimension, own.searchsorted(seeds))
+            for to_seed in nearness:
+                is_read[highest(own, to_seed[own], READ_PER_SEED)] = True
+    # A hit of another node has no vector here.
+    cosines[list(cosines_of_hits)] = list(cosines_of_hits.values())
+
+    read = places_in(is_read)
+    values = zip(
+        sources[read].tolist(),
+        (sizes[sources[read]] / len(places)).tolist(),
+        cosines[read].tolist(),
+        scores[read].tolist(),
+        has_named_type[read].tolist(),
+        map(tuple, nearness[:, read].T.tolist()),
+        strict=True,
+    )
+    seed_ids = [*map(id_of, scope.memories_at(places[seeds]))]
+    return _Picked(scope.memories_at(places[read]), list(values), rarities, seed_ids)
+
+
+def meaning_and_words(cosines: Floats, words: Floats) -> Floats:
+    """How well some texts match, from their cosines and their word scores between 0 and 1."""
+    meaning = cosines / (cosines.max(initial=0.0) or 1.0)
+    found: Floats = MEANING_WEIGHT * meaning + (1 - MEANING_WEIGHT) * words
+    return found
+
+
+def _have_named_type(kinds: NDArray[np.uint64], words: Words) -> Mask:
+    """Mark the rows whose type is a word of the question, as in "our decisions"."""
+    names = {name for forms in words for name in (*forms, forms[0].removesuffix("s"))}
+    return np.isin(TYPE.of(kinds), np.array([*map(TYPE.packed, names)], np.uint64))
+
+
+def _cosines_of_hits(view: View, places: ScopePlaces, hits: RatedHits) -> Mapping[int, float]:
+    """By the index of each hit among the ascending `places`."""
+    indexes = places.searchsorted(view.given).tolist()
+    given = zip(view.scope.memories_at(view.given), view.given.tolist(), indexes, strict=True)
+    return {
+        index: rated.hit.cosine
+        for memory, place, index in given
+        if (rated := hits.get(id_of(memory))) and index < len(places) and places[index] == place
+    }
+
+
+def _nearness(scope: Scope, places: ScopePlaces, dimension: int, seeds: Places) -> Floats:
+    """A row for each seed, which is an index into `places`, with its cosine to each of those."""
+    codes = scope.copy_column("codes", places, np.empty((len(places), dimension), np.int8))
+    scales = scope.copy_column("scales", places, np.empty(len(places), np.float32))
+    return Centred(codes, scales, 1).cosines_between(seeds, np.arange(len(places)))

@@ -1,0 +1,174 @@
+"""What each passage of the library is worth for a question. No IO.
+
+A passage is worth its match, by meaning and by words. The file and headings above it count among
+its words, as do a record's author and a note's type. Then:
+
+- A memory of a small source counts more, or thirty notes would drown among 2,000 commits.
+- A good note brings its thread: the notes that share its rare words or its meaning.
+- What held in a period that the question names counts more.
+- A short passage goes first, slightly.
+
+The weights were chosen from a coarse grid on the data of `bench quality`.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+
+from node.contexts.columns import Floats, Mask
+from node.contexts.hits import RatedHits, least_relevance
+from node.contexts.library.rows import Found, Item, meaning_and_words
+from node.contexts.library.shelves import DOCUMENTS, NOTES
+from node.embed.calibration import relevance
+from node.search.ranking.periods import DAY_MS
+from storage.file_names import file_of
+from storage.model import NO_DETAILS, Resident
+from storage.sections import text_of
+from storage.text.dates import Period
+from storage.text.passage_pool import PassagePool
+from storage.text.passages import keywords_of
+from storage.text.terms import text_terms
+
+PASSAGE_BYTES: Final = 400
+WHOLE_TEXT_WEIGHT: Final = 0.4
+"""The share of a passage's word score that comes from all of its memory."""
+RECALL_WEIGHT: Final = 0.6
+"""A hit is worth at least this much of its share, since a recall also knows speakers and links."""
+SMALL_SOURCE_POWER: Final = 0.15
+THREAD_WEIGHT: Final = 1.2
+SHARED_WORDS_WEIGHT: Final = 4.0
+NEARNESS_WEIGHT: Final = 0.5
+SAME_TIME_BONUS: Final = 0.5
+SAME_TIME_MS: Final = 45 * DAY_MS
+"""The time in which that bonus falls to about a third."""
+MAX_LINK: Final = 0.9
+MIN_LINK: Final = 0.3
+"""From this strength, a link alone makes a note relevant."""
+PERIOD_FACTOR: Final = 1.5
+EARLIER_FACTOR: Final = 0.9
+"""For a wording that has been replaced."""
+SHORT_FIRST_POWER: Final = 0.15
+OVERHEAD_TOKENS: Final = 50
+
+
+class Values:
+    """The passages of some items. Its arrays have a value for each passage of `pool`."""
+
+    def __init__(
+        self, found: Found, hits: RatedHits, periods: Sequence[Period], floor: float
+    ) -> None:
+        """`floor` is the least relevance for the embedding model."""
+        self._found = found
+        self._items = items = found.items
+        keywords = keywords_of(found.words, [1.0] * len(found.words))
+        self._forms = [each.forms for each in keywords]
+        self.bodies = [_body(each.memory) for each in items]
+        """The texts without their headings."""
+        self.pool = PassagePool(self.bodies, self._forms, PASSAGE_BYTES)
+        of_items = self.pool.texts
+
+        cosines = np.array([each.cosine for each in items], np.float32)[of_items]
+        words, coverage = self._word_scores()
+        matches = meaning_and_words(cosines, words)
+        self.relevance = relevance(cosines, coverage)  # type: ignore[arg-type]
+        """How well each passage matches, whatever else was found."""
+        rated = [hits.get(each.memory.id) for each in items]
+        shares = np.array([each.share if each else 0.0 for each in rated], np.float32)
+        is_best = matches >= self._best_of_item(matches)[of_items]
+        matches = np.maximum(matches, RECALL_WEIGHT * shares[of_items] * is_best)
+        matches *= np.array([_factor(each, periods) for each in items], np.float32)[of_items]
+
+        links, gains = self._threads(self._best_of_item(matches))
+        is_wanted = np.array([bool(each and each.is_relevant) for each in rated], np.bool_)
+        is_wanted |= np.array([each.has_named_type for each in items], np.bool_)
+        of_hits = (each.hit.relevance for each in hits.values())
+        least = least_relevance([self.relevance.max(initial=0.0), *of_hits], floor)
+        self.matches_itself: Mask = is_wanted[of_items] | (self.relevance >= least)
+        is_relevant = self.matches_itself | (links[of_items] >= MIN_LINK)
+        brevity = (self.pool.tokens + OVERHEAD_TOKENS) ** -SHORT_FIRST_POWER
+        worth = matches + gains[of_items]
+        self.worth: Floats = worth * brevity * is_relevant
+        self.worth /= (matches * brevity).max(initial=0.0) or 1.0
+        """1 for the best match; 0 for a passage that is not relevant."""
+
+    def _word_scores(self) -> tuple[Floats, Floats]:
+        """The BM25 score of each passage by the best one, and its share of the question's words."""
+        pool = self.pool
+        titles = PassagePool([*map(_title, self._items)], self._forms)
+        counts = pool.keyword_counts() + titles.counts_by_text()[pool.texts]
+        rarities = np.array(self._found.rarities)
+        scores = pool.scores(counts, rarities)
+        scores /= scores.max(initial=0.0) or 1.0
+        of_whole = np.array([each.words for each in self._items])[pool.texts]
+        scores = (1 - WHOLE_TEXT_WEIGHT) * scores + WHOLE_TEXT_WEIGHT * of_whole
+        coverage = np.einsum("ij,j->i", counts > 0, rarities) / (rarities.sum() or 1.0)
+        return scores.astype(np.float32), coverage.astype(np.float32)
+
+    def _best_of_item(self, values: Floats) -> Floats:
+        best = np.zeros(len(self._items), np.float32)
+        np.maximum.at(best, self.pool.texts, values)
+        return best
+
+    def _threads(self, matches: Floats) -> tuple[Floats, Floats]:
+        """For each item, its strongest link to a seed that is relevant, and what it gains by one.
+
+        A seed passes on the more, the closer it is to the best match of all.
+        """
+        items = self._items
+        links = np.zeros(len(items), np.float32)
+        gains = np.zeros(len(items), np.float32)
+        notes = [at for at, each in enumerate(items) if each.source == NOTES]
+        ids = [items[at].memory.id for at in notes]
+        terms = [set(text_terms(items[at].memory.content).keys) for at in notes]
+        spreads = Counter(term for each in terms for term in each)
+        squares = {term: math.log(len(notes) / count) ** 2 for term, count in spreads.items()}
+        norms = np.sqrt([sum(map(squares.__getitem__, each)) or 1.0 for each in terms])
+        times = np.array([items[at].memory.stated_ms for at in notes])
+        for number, seed_id in enumerate(self._found.seeds):
+            if seed_id not in ids:
+                continue
+            seed = ids.index(seed_id)
+            shared = np.array([sum(map(squares.__getitem__, x & terms[seed])) for x in terms])
+            nearness = np.array([items[at].nearness[number] for at in notes]).clip(min=0)
+            link = SHARED_WORDS_WEIGHT * shared / (norms * norms[seed]) + NEARNESS_WEIGHT * nearness
+            link *= 1 + SAME_TIME_BONUS * np.exp(-abs(times - times[seed]) / SAME_TIME_MS)
+            link = link.clip(max=MAX_LINK)
+            link[seed] = 0
+            match = matches.item(notes[seed])
+            strength = match / (matches.max() or 1.0)
+            links[notes] = np.maximum(links[notes], link * strength)
+            gains[notes] = np.maximum(gains[notes], THREAD_WEIGHT * link * match * strength)
+        return links, gains
+
+
+def _body(memory: Resident) -> str:
+    return text_of(memory.content, (memory.details or NO_DETAILS).metadata)
+
+
+def _title(item: Item) -> str:
+    """What stands above a text in a context, and says what it is."""
+    memory = item.memory
+    details = memory.details or NO_DETAILS
+    headings = memory.content.removesuffix(_body(memory))
+    name = memory.type if item.has_named_type else details.who
+    return f"{file_of(details.sequence, details.source_id) or name or ''} {headings}"
+
+
+def _factor(item: Item, periods: Sequence[Period]) -> float:
+    memory = item.memory
+    until_ms = (memory.details or NO_DETAILS).superseded_ms
+    factor = item.source_share**-SMALL_SOURCE_POWER
+    if until_ms is not None:
+        factor *= EARLIER_FACTOR
+    # A document holds until it is replaced, whereas a record or a note tells of its own day.
+    if item.source != DOCUMENTS:
+        until_ms = memory.created_ms
+    for each in periods:
+        if memory.created_ms < each.end_ms and (until_ms is None or until_ms >= each.start_ms):
+            return float(factor * PERIOD_FACTOR)
+    return float(factor)

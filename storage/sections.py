@@ -15,6 +15,8 @@ from storage.text.sentences import split_sentences
 
 COMMIT: Final = "commit"
 """The type and the source type of a commit message."""
+RECORD_SOURCES: Final = (None, "file", COMMIT)
+"""With one of these source types, a source id tells a record from a note."""
 MIN_SENTENCE_CHARS: Final = 20
 """A shorter sentence can stand in unrelated sections."""
 _BLOCK_BREAK: Final = re.compile(r"\n[ \t]*(?:\n|[-*+|] |\d{1,3}[.)] )|\A[-*+|] ")

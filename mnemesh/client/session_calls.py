@@ -58,6 +58,7 @@ class SessionCalls(ABC):
         as_of: Moment | None = None,
         exclude: Iterable[str] = (),
         with_ids: bool = False,
+        explain: bool = False,
     ) -> types.PromptContext:
         """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
 
@@ -67,6 +68,7 @@ class SessionCalls(ABC):
         `sections`: only these parts.
         `exclude`: the `key` of each part that the model still has from an earlier context.
         `with_ids`: each entry of the text begins with its memory's id, for corrections.
+        `explain`: each part has a `reason`, and `left_out` has the best of the other memories.
         `reach`, `now`, `include_general`, `filters` and `as_of` are as for `recall`.
         """
         return await self.api.context(
@@ -83,6 +85,7 @@ class SessionCalls(ABC):
             as_of=moment_text(as_of, "as_of"),
             exclude=[*as_tuple(exclude, "exclude")] or None,
             with_ids=with_ids or None,
+            explain=explain or None,
         )
 
     async def profile(

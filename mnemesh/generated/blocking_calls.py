@@ -723,6 +723,7 @@ class BlockingCalls(ABC):
         as_of: Moment | None = None,
         exclude: Iterable[str] = (),
         with_ids: bool = False,
+        explain: bool = False,
     ) -> types.PromptContext:
         """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
 
@@ -732,6 +733,7 @@ class BlockingCalls(ABC):
         `sections`: only these parts.
         `exclude`: the `key` of each part that the model still has from an earlier context.
         `with_ids`: each entry of the text begins with its memory's id, for corrections.
+        `explain`: each part has a `reason`, and `left_out` has the best of the other memories.
         `reach`, `now`, `include_general`, `filters` and `as_of` are as for `recall`.
         """
         return self._call(
@@ -749,6 +751,7 @@ class BlockingCalls(ABC):
                 as_of=as_of,
                 exclude=exclude,
                 with_ids=with_ids,
+                explain=explain,
             )
         )
 

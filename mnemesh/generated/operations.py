@@ -961,6 +961,7 @@ class Operations:
         exclude: Sequence[str] | None = None,
         with_ids: bool | None = None,
         short_ids: bool | None = None,
+        explain: bool | None = None,
         hidden: Sequence[int] | None = None,
     ) -> types.PromptContext:
         """What a model should know to answer a prompt, as one text within a budget of tokens.
@@ -976,9 +977,10 @@ class Operations:
         `include_unassigned`, teams' conversations that belong to no repository count too.
         `with_ids` begins each entry of the text with the id of its memory, within the budget;
         `short_ids` shortens those of the memories on this node to 8 digits, which MCP's tools
-        accept. `hidden` is for the hooks: the fingerprints of text that they have scrubbed from the
-        prompts. `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a recall;
-        dates are in the zone of `now`, or else in UTC.
+        accept. `explain` gives each part a `reason`, and lists the best memories that were
+        `left_out`. `hidden` is for the hooks: the fingerprints of text that they have scrubbed from
+        the prompts. `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a
+        recall; dates are in the zone of `now`, or else in UTC.
 
         Defaults: `max_tokens=1000`, `include_general=True`, `own_turns=True`.
         HTTP: `POST /api/context`. Access: recall.
@@ -1006,6 +1008,7 @@ class Operations:
                 "exclude": exclude,
                 "with_ids": with_ids,
                 "short_ids": short_ids,
+                "explain": explain,
                 "hidden": hidden,
             },
             is_read=False,

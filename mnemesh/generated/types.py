@@ -603,6 +603,8 @@ class ContextPart(Record, frozen=True, kw_only=True):
     conflicts_with: list[str] | None = None
     session: str | None = None
     outdated: list[OutdatedFact] | None = None
+    held_until: datetime | None = None
+    reason: str | None = None
 
 
 class ContradictionInfo(Record, frozen=True, kw_only=True):
@@ -1856,6 +1858,16 @@ class LedgerReport(Record, frozen=True, kw_only=True):
     forks: list[Fork]
 
 
+class LeftOutMemory(Record, frozen=True, kw_only=True):
+    """A memory that a context does not have. `content` is its start, and is empty for a secret."""
+
+    id: str
+    content: str
+    label: str | None
+    created_at: datetime
+    reason: str
+
+
 class LeftoverInfo(Record, frozen=True, kw_only=True):
     """A place where data under an erased user's id is `known` to be left, or may be.
 
@@ -2739,6 +2751,7 @@ class PromptContext(Record, frozen=True, kw_only=True):
     omitted: int
     degraded: list[str]
     mesh: MeshSummary | None = None
+    left_out: list[LeftOutMemory] | None = None
 
     def __str__(self) -> str:
         return self.text

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 from datetime import datetime
-from typing import IO, Any, Literal, cast
+from textwrap import shorten
+from typing import IO, Any, Final, Literal, cast
 from uuid import uuid4
 
 import click
@@ -26,6 +27,9 @@ def _echo_lines(text: str, indent: str = "") -> None:
         click.echo(indent + safe(line.expandtabs()))
 
 
+EXPLAINED_CHARS: Final = 70
+
+
 @click.command(cls=Command, common=("--user", "--agent", "--session", "--max-tokens", "--json"))
 @click.argument("query", default="")
 @click.option("--max-tokens", type=int, default=1_000, show_default=True, help="The budget.")
@@ -35,6 +39,7 @@ def _echo_lines(text: str, indent: str = "") -> None:
     type=click.Choice(["local", "auto", "mesh"]),
     help="Whether other nodes are asked too. Default: search.reach in agent.yaml.",
 )
+@click.option("--explain", is_flag=True, help="Say why each entry is there, and others are not.")
 @hit_filter_options
 @agent_option
 @json_option
@@ -45,6 +50,7 @@ def context(
     max_tokens: int,
     session: str | None,
     reach: Literal["local", "auto", "mesh"] | None,
+    explain: bool,
     agent: str | None,
     by: str | None,
     as_json: bool,
@@ -72,11 +78,17 @@ def context(
         agent_id=agent or by,
         now=now,
         filters=cast("HitFilters", wanted) or None,
+        explain=explain or None,
     )
     if as_json:
         print_json(answer)
         return
     _echo_lines(answer["text"])
+    if explain:
+        for title, name in (("included", "parts"), ("left out", "left_out")):
+            for each in answer[name]:
+                start = shorten(each["content"], EXPLAINED_CHARS, placeholder=" …")
+                click.echo(f"{title:8}  {each['reason']:15}  {safe(start)}")
     for name in answer["degraded"]:
         click.echo(f"incomplete: {safe(name)}", err=True)
 

@@ -20,7 +20,7 @@ MAX_START_CHARS: Final = 2_300
 """The hook adds a few sentences of its own."""
 MORE: Final = "{} more did not fit. Recall them with other words."
 MAX_COUNTED: Final = 999
-MIN_ROOM_FOR_MORE: Final = 250
+MIN_ROOM_FOR_MORE: Final = 400
 """In fewer tokens, that line would displace too much."""
 
 
@@ -62,7 +62,7 @@ async def _saying_what_is_left(draft: ContextDraft) -> AsyncIterator[None]:
     count = min(len(draft.omitted), MAX_COUNTED)
     packing.end_with(MORE.format(count) if has_line and count else "")
     # Excluded entries are removed only now, so that no weaker entry has taken their room.
-    packing.remove(draft.wanted.exclude)
+    draft.excluded.update(packing.remove(draft.wanted.exclude))
 
 
 async def _fill_for_start(draft: ContextDraft) -> None:

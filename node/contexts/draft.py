@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
+from typing import NamedTuple
 
 from node.contexts.entries import Entries
 from node.contexts.hits import RatedHits, rated_hits
@@ -26,6 +27,16 @@ def _id_form(
     remote = {hit.memory.id for found in recalls for hit in found.hits if hit.tier == "mesh"}
     remote |= {each.id for each in remote_turns}
     return lambda each: id_text(each) if each in remote else short_id(id_text(each))
+
+
+class Considered(NamedTuple):
+    """A memory that the library has offered."""
+
+    memory: Resident
+    worth: float
+    """That of its best passage."""
+    matches_itself: bool
+    """False for a note that only belongs to the thread of a better one."""
 
 
 class ContextDraft:
@@ -66,8 +77,11 @@ class ContextDraft:
         self.profile: Profile = {}
         self.omitted: set[MemoryId] = set()
         """The constraints, entries of the profile and hits that did not fit."""
-        self.in_threads: set[MemoryId] = set()
-        """The notes that came only because they belong with a better one."""
+        self.repeated: set[MemoryId] = set()
+        """What was dropped because another entry says the same."""
+        self.excluded: set[MemoryId] = set()
+        """What was dropped because the model still has it."""
+        self.of_library: dict[MemoryId, Considered] = {}
         self.degraded: list[str] = []
 
     @cached_property

@@ -366,13 +366,14 @@ class Packing:
         first_day = str(conversation.start.astimezone(self._zone).date())
         return _Group(first_day, conversation, f"{day}{name}:", DATE_TOKENS + count_tokens(name))
 
-    def remove(self, keys: Collection[str]) -> None:
-        """Take out the entries that have these keys, and quotations from those."""
+    def remove(self, keys: Collection[str]) -> list[bytes]:
+        """Take out the entries with these keys, and quotations from those; returns their ids."""
         if not keys:
-            return
-        for slot, line in list(self._lines.items()):
-            if line.entry.is_among(keys):
-                self._set_line(slot, None)
+            return []
+        slots = [slot for slot, line in self._lines.items() if line.entry.is_among(keys)]
+        for slot in slots:
+            self._set_line(slot, None)
+        return slots
 
     def _set_line(self, slot: bytes, line: _Line | None) -> None:
         if (old := self._lines.pop(slot, None)) is not None:

@@ -1,17 +1,18 @@
 """Turns a scored list into the answer of a recall. No IO.
 
 Answers move before stored questions, and current statements before outdated ones. Weak hits are
-dropped, and a hit that rewords a better one is folded into it.
+dropped, a crowd of records counts less, and a hit that rewords a better one is folded into it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import compress
 from typing import NamedTuple
 
 from node.search.hits import RecallHit, Source
+from node.search.ranking import crowding
 from node.search.ranking.echoes import behind_answers
 from node.search.ranking.folding import folds
 from node.search.ranking.recency import raised_scores
@@ -27,7 +28,7 @@ class FinalHits(NamedTuple):
 
     hits: list[RecallHit]
     has_room: bool
-    """Whether folding freed places that a longer scored list could fill."""
+    """Whether a longer scored list could fill the places that folding or a crowd has freed."""
 
 
 def final_hits(
@@ -45,13 +46,16 @@ def final_hits(
     hits = answers_first(hits, question)
     hits = current_first(hits, question, settings)
     hits = [hit for hit in hits if hit.score >= settings.min_score]
+    crowd = crowding.crowding_records(hits)
+    if len(crowd) < len(hits):
+        hits = _with_scores(hits, {at: crowding.FACTOR * hits[at].score for at in crowd})
     has_room = False
     if fold and question.words:
         folded_into, has_room = folds(hits, question, limit)
         if folded_into:
             # Rewordings of an outdated statement may have hidden its update from the comparison.
             hits = current_first(_folded(hits, folded_into), question, settings)
-    return FinalHits(list(hits[:limit]), has_room and is_cut_off)
+    return FinalHits(list(hits[:limit]), (has_room or bool(crowd)) and is_cut_off)
 
 
 def _keyword_matches(hits: Sequence[RecallHit], question: Question) -> list[RecallHit]:
@@ -115,7 +119,11 @@ def current_first(
 
 def answers_first(hits: Sequence[RecallHit], question: Question) -> Sequence[RecallHit]:
     """Lower the scores of repeated questions and outdated replies, and sort the hits again."""
-    lowered = behind_answers(hits, question)
+    return _with_scores(hits, behind_answers(hits, question))
+
+
+def _with_scores(hits: Sequence[RecallHit], lowered: Mapping[int, float]) -> Sequence[RecallHit]:
+    """Give some hits, by their indexes, lower scores, and sort all hits again."""
     if not lowered:
         return hits
     changed = list(hits)

@@ -218,7 +218,7 @@ async def _search_with_cold_speakers(
 async def _rank_and_order(
     context: SearchContext, prepared: PreparedQuery, search: Search, limit: int
 ) -> _Searched:
-    """Rank the memories, and put the best in their final order. Rank deeper if many hits fold."""
+    """Rank the memories, and put the best in their final order. Rank deeper if that leaves room."""
 
     def ordered(found: SearchResult) -> FinalHits:
         if prepared.keeps_weak:

@@ -27,7 +27,9 @@ from ops.bench import (
     context_quality,
     conversation_quality,
     graph_quality,
+    knowledge_quality,
     quality_tasks,
+    team_knowledge,
     team_quality,
     team_runs,
     team_times,
@@ -57,9 +59,10 @@ TARGETS: Final = {
     MINILM: {"prefs": 0.86, "cues": 0.37, "beam": 0.70, "updates": 0.94, "hotpot": 0.89},
 }
 """With the bundled model, other tasks must reach BM25. MiniLM runs only on the tasks named here."""
-PARTS: Final = (BUNDLED, MINILM, "signals", "graph", "teams", "coding")
+PARTS: Final = (BUNDLED, MINILM, "signals", "graph", "teams", "knowledge", "coding")
 OWN_FILES: Final[dict[str | None, str]] = {
     "teams": team_runs.FILES,
+    "knowledge": team_knowledge.FILES,
     "coding": f"{coding_logs.FILE} or {coding_logs.TRANSCRIPTS}/NAME/*.jsonl",
 }
 """The parts that read no corpora."""
@@ -89,17 +92,25 @@ def run(
     tasks = quality_tasks.load(Path(folders[0])) if folders and part not in OWN_FILES else []
     teams = team_runs.load(Path(folders[0])) if folders and part in (None, "teams") else {}
     developers = coding_logs.load(Path(folders[0])) if folders and part in (None, "coding") else []
-    if not (tasks or teams or developers):
+    has_knowledge = folders and part in (None, "knowledge")
+    knowledge = team_knowledge.load(Path(folders[0])) if has_knowledge else {}
+    if not (tasks or teams or knowledge or developers):
         files = OWN_FILES.get(part, "*.json.gz")
         console.print(f"name a folder with {files} files; docs/performance.md has their format")
         return 2
+    with_cold = "cold" not in without
+    with_release = "release" not in without
     code = _run_tasks(tasks, folders, without, part, console) if tasks else 0
     if teams:
-        code |= team_quality.run(console, teams, with_cold="cold" not in without)
-        if "release" not in without:
+        code |= team_quality.run(console, teams, with_cold=with_cold)
+        if with_release:
             code |= team_times.run(console, teams, size)
+    if knowledge:
+        code |= knowledge_quality.run(
+            console, knowledge, with_cold=with_cold, with_release=with_release
+        )
     if developers:
-        code |= coding_quality.run(console, developers, with_release="release" not in without)
+        code |= coding_quality.run(console, developers, with_release=with_release)
     return code
 
 

@@ -20,7 +20,7 @@ import msgspec
 from msgspec.structs import replace
 from Stemmer import Stemmer
 
-from ops.bench import coding_logs, team_runs
+from ops.bench import coding_logs, team_knowledge
 
 TOP: Final = 10
 CODES: Final = 30
@@ -114,7 +114,7 @@ def read_corpora(file: Path) -> list[Corpus]:
 def load(folder: Path) -> list[Task]:
     """A task for each file, judged as MEASURES says, else by R@10 with sessions or by nDCG@10."""
     tasks = []
-    of_other_parts = {*folder.glob(team_runs.FILES), folder / coding_logs.FILE}
+    of_other_parts = {*folder.glob(team_knowledge.FILES), folder / coding_logs.FILE}
     for file in sorted({*folder.glob("*.json.gz")} - of_other_parts):
         try:
             corpora = read_corpora(file)

@@ -38,6 +38,7 @@ SMALLEST: Final = {
         f"{DATA} --part graph",
         f"{DATA} --part teams --without release",
         f"{DATA} --part teams --without cold --size 50",
+        f"{DATA} --part knowledge --without release",
         f"{DATA} --part coding",
     ],
     "peers": ["--size 300"],
@@ -80,6 +81,7 @@ def run(console: Console, folders: Sequence[str] = tuple(SMALLEST)) -> int:
         write_talks(Path(data))
         write_subjects(Path(data))
         write_team_runs(Path(data))
+        write_knowledge(Path(data))
         write_transcripts(Path(data))
         for name, options in [(x, each) for x in folders for each in SMALLEST[x]]:
             words = [data if word == DATA else word for word in options.split()]
@@ -140,6 +142,24 @@ def write_team_runs(folder: Path) -> None:
         questions.append(Question("task", task, (outcome,)))
     data = msgspec.json.encode(Team(tuple(runs), tuple(questions)))
     (folder / "team-runs-generated.json.gz").write_bytes(gzip.compress(data))
+
+
+def write_knowledge(folder: Path) -> None:
+    """Write a small handbook in the format of `bench quality --part knowledge`."""
+    revisions = [
+        {"at": day, "files": {"gate.md": f"# Gate\n\nThe gate opens at {hour} on weekdays.\n"}}
+        for day, hour in (("2023-01-10", "seven"), ("2025-01-10", "nine"))
+    ]
+    record = {"text": "Open the gate later", "author": "Ann", "date": "2025-01-10"}
+    note = {"agent": "clerk", "date": "2025-02-01", "text": "The porter has the key of the gate."}
+    question = {"kind": "before", "agent": "clerk", "query": "When did the gate open in 2024?"}
+    team = {
+        "revisions": revisions,
+        "records": [record | {"id": "c1", "type": "commit"}],
+        "notes": [note | {"key": "n1"}],
+        "questions": [question | {"all_of": [["at seven"]]}],
+    }
+    (folder / "team-generated.json.gz").write_bytes(gzip.compress(msgspec.json.encode(team)))
 
 
 def write_transcripts(folder: Path) -> None:

@@ -131,6 +131,7 @@ class History:
         repeats = self._chooser.repeats
         repeats.drop_from(packing, packing.entries)
         repeats.drop_summary_of_graph(packing, draft.entries.verdicts)
+        draft.repeated = repeats.dropped
         hits = (hit.memory.id for found in draft.recalls for hit in found.hits)
         offered = set(self._options.places)
         index = self._offers.candidates.index

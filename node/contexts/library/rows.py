@@ -28,6 +28,7 @@ from storage.kernels.tables import Scope
 from storage.kernels.vectors import Centred, cosines_at
 from storage.kernels.words import word_scores
 from storage.model import MemoryId, Resident
+from storage.postgres.pool import Tx
 from storage.row_table import LISTED
 from storage.text.passages import searched_words
 from storage.text.question import Words
@@ -86,7 +87,7 @@ async def read_library(tables: Tables, hits: RatedHits, max_tokens: int) -> Foun
     words = searched_words([*question.topic_words, *aside])
     count = max(max_tokens // TOKENS_PER_READ, MIN_READ)
     pick = partial(_pick, query, words, hits, count, tables.context.embedder.dimension)
-    picked = await tables.columns(pick, tables.newest_ids)
+    picked = await tables.columns(pick, _only_hits)
     records = await tables.allowed_records(picked.memories)
     items = [
         Item(record, *values)
@@ -94,6 +95,11 @@ async def read_library(tables: Tables, hits: RatedHits, max_tokens: int) -> Foun
         if record is not None
     ]
     return Found(items, words, picked.rarities, picked.seeds)
+
+
+async def _only_hits(tx: Tx) -> list[MemoryId]:
+    """Without the cold index, the recall alone finds the cold memories of the library."""
+    return []
 
 
 def _pick(

@@ -1,9 +1,8 @@
 """Tells from the columns which memories are in the library, and from which source. No IO.
 
 All notes are one source, whatever their types. Documents are another, and so is each type of
-record, such as commits or tickets. A record comes from a file or another system, which its source id
-tells, or has a place in a thread. So many memories of one type that no team writes them as notes
-are records too.
+record, such as commits or tickets. A record has the source id of a file or of another system, or a
+place in a thread. Memories of a type that is too frequent for notes are records too.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from storage.conversations import TURN
 from storage.filter_columns import HAS_USER, SOURCE_ID, SOURCE_TYPE, TYPE
 from storage.model import NO_DETAILS, Resident
 from storage.row_table import is_listed, is_ordered
-from storage.sections import COMMIT
+from storage.sections import RECORD_SOURCES
 
 ROW_NAMES: Final = ("kinds", "speakers", "sequences", "sources")
 """The columns that these functions read."""
@@ -32,7 +31,7 @@ _OF_USER: Final = HAS_USER.one_of([True])
 _SAID_OR_DERIVED: Final = SOURCE_TYPE.one_of([TURN, *DERIVED])
 _CHAT_TYPES: Final = (TURN, DEFAULT_TYPE)
 _OF_CHAT: Final = TYPE.one_of(_CHAT_TYPES)
-_IMPORTED: Final = SOURCE_TYPE.one_of([0, "file", COMMIT])  # 0 for no source type
+_IMPORTED: Final = SOURCE_TYPE.one_of(each or 0 for each in RECORD_SOURCES)
 
 
 def are_turns(rows: Rows) -> Mask:

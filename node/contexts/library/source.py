@@ -15,16 +15,16 @@ import msgspec
 import numpy as np
 
 from node.contexts.columns import places_in
-from node.contexts.draft import ContextDraft
+from node.contexts.draft import Considered, ContextDraft
 from node.contexts.hits import worth_of
 from node.contexts.library.rows import Found, read_library
 from node.contexts.library.shelves import NOTES, is_in_library
 from node.contexts.library.values import Values
 from node.contexts.packing import Entry
 from node.contexts.secret_texts import has_secret
-from node.contexts.sharing import FULL_WORTH, MIN_PRIORITY, Offer, Source
+from node.contexts.sharing import MIN_PRIORITY, Offer, Source
 from node.contexts.small_talk import is_pleasantry
-from storage.model import MemoryId, to_ms
+from storage.model import MemoryId, Resident, to_ms
 from storage.text.languages import has_phrase, words_of
 from storage.text.passages import quote_parts
 from storage.text.question import Question, Wanted
@@ -32,6 +32,8 @@ from storage.text.sentences import Span
 
 ENTRY_TOKENS: Final = 20
 """About what the date, the author and the headings of an entry take."""
+MISSED_SHARE: Final = 0.5
+"""A memory that does not fit counts as omitted if it has this share of the best one's worth."""
 
 type Companions = Callable[[Entry], Sequence[Entry]]
 """Returns the entries without which an entry would mislead."""
@@ -88,6 +90,7 @@ class Library:
         self._items = found.items
         self._values = values
         self._pool = values.pool
+        self._best_worth = best_worth
         self._worth = values.worth * best_worth
         self._companions = companions
         self._sources = np.array([each.source for each in found.items], np.intp)[values.pool.texts]
@@ -97,11 +100,16 @@ class Library:
         """The passages of one source."""
         draft = self._draft
         passages = self._distinct(source)
-        good = (at for at in passages if self._worth[at] >= FULL_WORTH / 2)
-        draft.omitted.update(self._items[self._pool.texts.item(at)].memory.id for at in good)
+        for at in reversed(passages):  # so that the best passage of a memory stands for it
+            memory = self._memory_of(at)
+            worth = self._worth.item(at)
+            is_match = self._values.matches_itself.item(at)
+            draft.of_library[memory.id] = Considered(memory, worth, is_match)
+            if worth >= MISSED_SHARE * self._best_worth:
+                draft.omitted.add(memory.id)
         for at in passages:
             tokens = self._pool.tokens.item(at)
-            offer = Offer(self._worth.item(at), tokens + ENTRY_TOKENS)
+            offer = Offer(min(self._worth.item(at), self._best_worth), tokens + ENTRY_TOKENS)
             if tokens <= draft.packing.room and (yield offer):
                 self._add(at)
 
@@ -116,14 +124,14 @@ class Library:
             if self._age(at) < self._age(rival):
                 self._worth[at] = self._worth[rival]
                 latest[pool.fingerprints.item(at)] = at
-        return [at for at in latest.values() if not self._is_small_talk(at)]
+        return [at for at in latest.values() if not is_pleasantry(self._memory_of(at).content)]
+
+    def _memory_of(self, at: int) -> Resident:
+        return self._items[self._pool.texts.item(at)].memory
 
     def _age(self, at: int) -> tuple[bool, int]:
-        memory = self._items[self._pool.texts.item(at)].memory
+        memory = self._memory_of(at)
         return memory.superseded, -memory.stated_ms
-
-    def _is_small_talk(self, at: int) -> bool:
-        return is_pleasantry(self._items[self._pool.texts.item(at)].memory.content)
 
     def _add(self, at: int) -> None:
         """Add a passage, after the headings of its section, if it fits."""
@@ -136,14 +144,10 @@ class Library:
         parts = [*self._quoted[memory.id], Span(body_start + span.start, body_start + span.end)]
         rated = draft.hits.get(memory.id)
         entry = draft.entries.of("memories", memory, score=rated.hit.score if rated else None)
-        text = quote_parts(memory.content, [Span(0, body_start), *parts])
-        entry = entry.quoting(text)
+        entry = entry.quoting(quote_parts(memory.content, [Span(0, body_start), *parts]))
         if item.source != NOTES:
             entry = msgspec.structs.replace(entry, shelf=draft.entries.shelf_of(memory))
         elif item.has_named_type:
             entry = msgspec.structs.replace(entry, kind=memory.type)
         if draft.packing.add([entry, *self._companions(entry)]):
             self._quoted[memory.id] = parts
-            draft.omitted.discard(memory.id)
-            if not self._values.matches_itself[at]:
-                draft.in_threads.add(memory.id)

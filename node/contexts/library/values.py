@@ -91,10 +91,9 @@ class Values:
         self.matches_itself: Mask = is_wanted[of_items] | (self.relevance >= least)
         is_relevant = self.matches_itself | (links[of_items] >= MIN_LINK)
         brevity = (self.pool.tokens + OVERHEAD_TOKENS) ** -SHORT_FIRST_POWER
-        worth = matches + gains[of_items]
-        self.worth: Floats = worth * brevity * is_relevant
-        self.worth /= (matches * brevity).max(initial=0.0) or 1.0
-        """1 for the best match; 0 for a passage that is not relevant."""
+        best_match = (matches * brevity).max(initial=0.0) or 1.0
+        self.worth: Floats = (matches + gains[of_items]) * brevity * is_relevant / best_match
+        """1 for the best match, which a thread may exceed; 0 for a passage that is not relevant."""
 
     def _word_scores(self) -> tuple[Floats, Floats]:
         """The BM25 score of each passage by the best one, and its share of the question's words."""

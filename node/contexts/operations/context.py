@@ -33,6 +33,7 @@ from node.browsing import plain_names
 from node.contexts.callers import fill
 from node.contexts.draft import ContextDraft
 from node.contexts.entries import Entries
+from node.contexts.explanation import LeftOut, WhyIncluded, WhyLeftOut, best_left_out, why_included
 from node.contexts.history.profile import exchanges_of
 from node.contexts.operations.searches import TURN_END_CHARS, search_for_prompt
 from node.contexts.packing import HEADINGS, Entry, Section
@@ -57,6 +58,7 @@ from node.search.query import MAX_LIMIT
 from node.search.settings import RecallReach
 from node.sessions.operations.sessions import Key
 from node.sessions.store import session_key
+from node.sessions.summaries import quotation
 from node.validation import field_error
 from storage.filters import Filters
 from storage.model import AgentProfile, id_text, iso_time
@@ -97,6 +99,7 @@ class ContextInput(Input):
     With `include_unassigned`, teams' conversations that belong to no repository count too.
     `with_ids` begins each entry of the text with the id of its memory, within the budget;
     `short_ids` shortens those of the memories on this node to 8 digits, which MCP's tools accept.
+    `explain` gives each part a `reason`, and lists the best memories that were `left_out`.
     `hidden` is for the hooks: the fingerprints of text that they have scrubbed from the prompts.
     `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in
     the zone of `now`, or else in UTC.
@@ -123,6 +126,7 @@ class ContextInput(Input):
     exclude: Annotated[list[Name], Field(max_length=MAX_EXCLUDED)] = field(default_factory=list)
     with_ids: Flag = False
     short_ids: Flag = False
+    explain: Flag = False
     hidden: Annotated[list[int], Field(max_length=MAX_HIDDEN)] = field(default_factory=list)
 
 
@@ -162,6 +166,18 @@ class ContextPart(Result):
     conflicts_with: Omittable[list[str]] = UNSET  # as for a hit
     session: Omittable[str] = UNSET
     outdated: Omittable[list[OutdatedFact]] = UNSET  # as for a hit
+    held_until: Omittable[Time] = UNSET  # for a wording that has been replaced
+    reason: Omittable[WhyIncluded] = UNSET
+
+
+class LeftOutMemory(Result):
+    """A memory that a context does not have. `content` is its start, and is empty for a secret."""
+
+    id: str
+    content: str
+    label: str | None
+    created_at: Time
+    reason: WhyLeftOut
 
 
 class PromptContext(Result):
@@ -177,6 +193,7 @@ class PromptContext(Result):
     omitted: int
     degraded: list[str]
     mesh: Omittable[MeshSummary] = UNSET
+    left_out: Omittable[list[LeftOutMemory]] = UNSET
 
 
 class Said(Result):
@@ -286,7 +303,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
     if session is not None and may_write:
         services.sessions.record(log_record(session, packing, found, search.now()))
 
-    parts = [_part(entries, each) for each in packing.entries]
+    parts = [_part(draft, each, explain=given.explain) for each in packing.entries]
     degraded = [
         name for each in (*searched.recalls, *searched.of_conversation) for name in each.degraded
     ]
@@ -307,6 +324,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         len(draft.omitted),
         list(dict.fromkeys(degraded)),
         mesh,
+        [_left_out(entries, each) for each in best_left_out(draft)] if given.explain else UNSET,
     )
 
 
@@ -376,7 +394,8 @@ async def _start_if_possible(call: Call, key: SessionKey) -> Session | None:
         return None
 
 
-def _part(entries: Entries, entry: Entry) -> ContextPart:
+def _part(draft: ContextDraft, entry: Entry, *, explain: bool) -> ContextPart:
+    entries = draft.entries
     agents = entries.context.agents
     writer = entry.memory and entry.memory.agent_id
     other = None if writer == entries.agent.id else writer
@@ -393,7 +412,16 @@ def _part(entries: Entries, entry: Entry) -> ContextPart:
         [*map(id_text, entry.conflicts_with)] or UNSET,
         UNSET if entry.conversation is None else entry.conversation.session,
         [OutdatedFact(each.fact, each.since) for each in entry.shown_endings] or UNSET,
+        UNSET if entry.superseded_at is None else iso_time(entry.superseded_at),
+        why_included(draft, entry) if explain else UNSET,
     )
+
+
+def _left_out(entries: Entries, left_out: LeftOut) -> LeftOutMemory:
+    memory, reason = left_out
+    entry = entries.of("memories", memory)
+    start = "" if reason == "secret" else quotation(memory.content)
+    return LeftOutMemory(id_text(memory.id), start, entry.label, iso_time(entry.moment[0]), reason)
 
 
 def _recall_input(agent: AgentProfile, given: ContextInput) -> RecallInput:

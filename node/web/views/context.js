@@ -7,10 +7,11 @@ import { T } from "../texts.js";
 
 const C = T.context;
 const BUDGET = 1000;
+const memoryText = (row) => html`<div class="text clipped">${row.label && `${row.label}: `}${row.content}</div>`;
 
 export function TryPrompt({ scope, me, changed }) {
   const [asked, ask] = useState(null); // not in the address, since a prompt is a user's text
-  const found = useAnswer(async () => asked && post("/api/context", { ...scope.owner, ...asked, now: localTime() }), [asked]);
+  const found = useAnswer(async () => asked && post("/api/context", { ...scope.owner, ...asked, explain: true, now: localTime() }), [asked]);
   const [dialog, open] = useMemory(scope, me, found.reload, changed);
   const submit = (event) => {
     event.preventDefault();
@@ -31,12 +32,18 @@ export function TryPrompt({ scope, me, changed }) {
           <pre class="text context">${context.text}</pre>
           <h2>${C.parts}</h2>
           <${Table} name=${C.parts} rows=${context.parts} none="" columns=${[
-            [T.sessions.memory, (row) => html`<div class="text clipped">${row.label && `${row.label}: `}${row.content}</div>`, "main"],
-            [T.sessions.section, (row) => row.section],
+            [T.sessions.memory, memoryText, "main"],
+            [C.why, (row) => C.reasons[row.reason]],
             [T.sessions.said, (row) => html`<${When} at=${row.created_at} />`],
             [T.memories.more, (row) => row.id && !row.node && html`<button class="link" onClick=${() => open(row)}>${T.recall.details}</button>`, "action"],
           ]} />`
-        : html`<p class="quiet">${C.empty}</p>`}`}<//>`}
+        : html`<p class="quiet">${C.empty}</p>`}
+      ${context.left_out?.length > 0 && html`<h2>${C.leftOut}</h2>
+        <${Table} name=${C.leftOut} rows=${context.left_out} none="" columns=${[
+          [T.sessions.memory, memoryText, "main"],
+          [C.whyNot, (row) => C.reasons[row.reason]],
+          [T.sessions.said, (row) => html`<${When} at=${row.created_at} />`],
+        ]} />`}`}<//>`}
     ${dialog}</div>`;
 }
 

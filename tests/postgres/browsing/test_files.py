@@ -247,4 +247,4 @@ async def test_a_context_of_an_earlier_time_says_until_when_a_wording_held(edge:
     await store_history(edge, SSL, HISTORY)
     wanted = {"query": "How do I set proxies?", "as_of": "2019-01-01"}
     text = (await edge.post("/api/context", wanted)).json()["text"]
-    assert "Set HTTP_PROXY. [held until 2022-01-01]" in text
+    assert "2018-01-01 [held until 2022-01-01] Proxies\n  Set HTTP_PROXY." in text

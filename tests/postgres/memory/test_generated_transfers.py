@@ -150,6 +150,7 @@ async def compare(original: Script, *others: Script) -> None:
 
 @each_seed(range(3))
 async def test_an_imported_and_a_moved_agent_are_like_the_original(town: Town, seed: int) -> None:
+    town.time_limit.deadline += 240  # a history has about 20,000 queries
     a, b = [await town.node(name) for name in "ab"]
     project = await town.join("p", a, b)
     _, leaving = [await a.agent(name, "", project) for name in ("original", "mover")]

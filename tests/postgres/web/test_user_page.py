@@ -79,6 +79,13 @@ async def test_a_user_is_found_read_exported_and_erased(served: Edge, tmp_path: 
         page.keyboard.press("Enter")
         expect(page.locator(".context")).to_contain_text(ALLERGY)
         expect(page.locator(".context")).to_contain_text("opens at nine")
+        reasons = page.get_by_role("table", name="Where it comes from")
+        expect(reasons.get_by_role("row", name=ALLERGY)).to_contain_text("part of the profile")
+        expect(reasons.get_by_role("row", name="opens at nine")).to_contain_text(
+            "matches the prompt"
+        )
+        others = page.get_by_role("table", name="The best of the others")
+        expect(others.get_by_role("row", name="Noted")).to_contain_text("small talk")
 
         follow("This user", "Memories")
         search("Speaker", "assistant", ["Noted"])

@@ -18,7 +18,7 @@ from node.contexts.work.rules import read_rules
 
 MAX_START_CHARS: Final = 2_300
 """The hook adds a few sentences of its own."""
-MORE: Final = "{} more did not fit. Recall them with other words."
+MORE: Final = "At least {} more did not fit; search with narrower words."
 MAX_COUNTED: Final = 999
 MIN_ROOM_FOR_MORE: Final = 400
 """In fewer tokens, that line would displace too much."""

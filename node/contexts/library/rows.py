@@ -22,6 +22,7 @@ from node.contexts.columns import (
 from node.contexts.hits import RatedHits
 from node.contexts.library import shelves
 from node.contexts.tables import Tables, View
+from node.contexts.tokens import CHARS_PER_TOKEN
 from node.search.prepared_query import PreparedQuery
 from storage.filter_columns import TYPE
 from storage.kernels.tables import Scope
@@ -32,13 +33,16 @@ from storage.postgres.pool import Tx
 from storage.row_table import LISTED
 from storage.text.passages import searched_words
 from storage.text.question import Words
+from storage.text.traits import LENGTH
 from storage.words.bm25 import term_weights
 
 MAX_COMPARED: Final = 1_000
 """Of a larger source, only the hits and this many best matches by words are compared by meaning."""
-TOKENS_PER_READ: Final = 50
-"""The budget divided by this is the number of memories that are read of each source."""
-MIN_READ: Final = 10
+MIN_READ_TOKENS: Final = 500
+"""Of each source, texts are read that could fill the budget, or else this many tokens."""
+MAX_COUNTED_CHARS: Final = 180
+"""A longer text counts as this long there, since its columns tell little about its passages."""
+ENTRY_OVERHEAD_CHARS: Final = 20
 SEEDS: Final = 3
 """This many of the best notes bring the others of their threads."""
 READ_PER_SEED: Final = 15
@@ -54,7 +58,7 @@ class Item(NamedTuple):
     """The share of the library's memories that are from its source."""
     cosine: float
     words: float
-    """Its BM25 score, divided by the best one."""
+    """Its BM25 score, divided by the best one. A type that the question names counts for half."""
     has_named_type: bool
     nearness: tuple[float, ...]
     """For a note, its cosine to each seed, without what all notes have in common."""
@@ -85,8 +89,8 @@ async def read_library(tables: Tables, hits: RatedHits, max_tokens: int) -> Foun
     # The words of a date are left out, since a period counts by the dates of the memories.
     aside = [(each,) for each in sorted(question.names | question.identifiers)]
     words = searched_words([*question.topic_words, *aside])
-    count = max(max_tokens // TOKENS_PER_READ, MIN_READ)
-    pick = partial(_pick, query, words, hits, count, tables.context.embedder.dimension)
+    chars = max(max_tokens, MIN_READ_TOKENS) * CHARS_PER_TOKEN
+    pick = partial(_pick, query, words, hits, chars, tables.context.embedder.dimension)
     picked = await tables.columns(pick, _only_hits)
     records = await tables.allowed_records(picked.memories)
     items = [
@@ -103,7 +107,7 @@ async def _only_hits(tx: Tx) -> list[MemoryId]:
 
 
 def _pick(
-    query: PreparedQuery, words: Words, hits: RatedHits, count: int, dimension: int, view: View
+    query: PreparedQuery, words: Words, hits: RatedHits, chars: int, dimension: int, view: View
 ) -> _Picked:
     scope = view.scope
     places = scope.with_traits(LISTED)
@@ -116,6 +120,7 @@ def _pick(
     scores, rarities = word_scores(scope, words, partial(term_weights, words), places)
     scores /= scores.max(initial=0.0) or 1.0
     has_named_type = _have_named_type(rows["kinds"], words) & (sources == shelves.NOTES)
+    scores[has_named_type] = (1 + scores[has_named_type]) / 2
     cosines_of_hits = _cosines_of_hits(view, places, hits)
 
     cosines = np.zeros(len(places), np.float32)
@@ -125,17 +130,18 @@ def _pick(
     seeds = np.zeros(0, np.intp)
     for source in places_in(sizes).tolist():
         own = places_in(sources == source)
-        own = np.sort(highest(own, (scores + is_read + has_named_type)[own], MAX_COMPARED))
+        own = np.sort(highest(own, scores[own] + is_read[own], MAX_COMPARED))
         if query.has_vector:
             cosines[own] = cosines_at(scope, places[own], query.vector).clip(min=0)
-        matches = meaning_and_words(cosines[own], scores[own] + has_named_type[own])
-        is_read[highest(own, matches, count)] = True
-        if periods := query.question.periods:
-            created = column_at(scope, "created", places[own])
-            is_early = created < max(each.end_ms for each in periods)
-            is_read[highest(own[is_early], matches[is_early], count // 2)] = True
+        matches = meaning_and_words(cosines[own], scores[own])
+        ranked = own[(-matches).argsort(kind="stable")]
+        is_read[ranked[: _count_within(scope, places[ranked], chars)]] = True
+        if periods := query.question.periods:  # later texts must not take all places
+            end_ms = max(each.end_ms for each in periods)
+            early = ranked[column_at(scope, "created", places[ranked]) < end_ms]
+            is_read[early[: _count_within(scope, places[early], chars // 2)]] = True
         if source == shelves.NOTES:
-            seeds = highest(own, matches, SEEDS)
+            seeds = ranked[:SEEDS]
             nearness = np.zeros((len(seeds), len(places)), np.float32)
             nearness[:, own] = _nearness(scope, places[own], dimension, own.searchsorted(seeds))
             for to_seed in nearness:
@@ -155,6 +161,12 @@ def _pick(
     )
     seed_ids = [*map(id_of, scope.memories_at(places[seeds]))]
     return _Picked(scope.memories_at(places[read]), list(values), rarities, seed_ids)
+
+
+def _count_within(scope: Scope, places: ScopePlaces, chars: int) -> int:
+    """How many of the first of these texts fill so many characters."""
+    lengths = (column_at(scope, "traits", places) & LENGTH).clip(max=MAX_COUNTED_CHARS)
+    return int((lengths + ENTRY_OVERHEAD_CHARS).cumsum().searchsorted(chars))
 
 
 def meaning_and_words(cosines: Floats, words: Floats) -> Floats:

@@ -76,7 +76,8 @@ CROSS JOIN LATERAL (
     SELECT m.id, m.hlc FROM live_rows m
     WHERE m.id = newest.id AND m.agent_id <> :viewer::bytea AND m.kind = 'cell' AND m.user_id IS NULL
       AND coalesce(m.source_type, '') NOT IN ('turn', 'session-summary', 'store-item')
-      AND (m.source_id IS NULL OR m.source_type NOT IN ('file', 'commit')) AND {filters}
+      AND (m.source_id IS NULL OR m.source_type NOT IN ('file', 'commit'))
+      AND (m.who IS NULL OR m.position IS NULL) AND {filters}
       AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
                          :with_superseded)
     OFFSET 0

@@ -55,7 +55,7 @@ FUTILE = (("end", "not_found"), ("retract", "forbidden"))
 AT_PROMPTS = ["constraints", "profile", "memories"]
 ADVICE = (
     "When the user states a rule or a correction that should outlast this task, store it with "
-    "mnemesh's `remember` tool. Its `recall` tool searches earlier sessions in this repository."
+    "mnemesh's `remember` tool. `recall` searches earlier sessions, and `get_memory` opens one."
 )
 """For the start of a session. It stands outside the context, which is data."""
 NOT_ASKED = "mesh: not asked"

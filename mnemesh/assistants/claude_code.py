@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 _NOT_SPOKEN = ("isMeta", "isCompactSummary", "isApiErrorMessage")
 _NO_ANSWER = "No response requested."
 """The program writes this in the model's name after a command that it has run itself."""
+_TOOL_LOADED = "Tool loaded."
+"""The program writes this in the user's name beside the result of a search for tools."""
 _REFUSALS = ("The user doesn't want to proceed", "Permission for this tool use was denied")
 _BEFORE_REASON = ("the user said:", "reason for the rejection:")
 
@@ -72,7 +74,7 @@ class Lines:
         texts = texts_of(body.get("content"))
         if results := _blocks(body, "tool_result"):
             steps = [step for each in results for step in self._of_result(line, each, who)]
-            comment = joined([*map(typed, texts)])  # typed with an approval
+            comment = joined([typed(x) for x in texts if x != _TOOL_LOADED])  # with an approval
             return [*steps, Step(DIALOG, comment, who)]
         is_local_command = "".join(texts).lstrip().startswith("<command-name>")
         if is_local_command or not (_is_by_person(line, body) or line.get("planContent")):

@@ -44,10 +44,10 @@ _SENT_BY_PROGRAM = (
     *("Another language model started to solve this problem", "<skill>", "<image", "</image"),
     *("Full transcript available at: ", "Read the output file to retrieve the result: "),
 )
-_BARE_COMMAND = (
-    r"[/$][a-z][\w:-]*|Implement the plan\.|Read the approved plan at .+ and implement it\."
-)
-"""A command without arguments, and what Codex sends when a person accepts a plan."""
+_BARE_COMMAND = r"[/$][a-z][\w:-]*"
+"""A command without arguments. It is stored as a script's, so that its answer has a request."""
+_ACCEPTED_PLAN = r"Implement the plan\.|Read the approved plan at .+ and implement it\."
+"""What Codex sends when a person accepts a plan."""
 _REQUEST_HEADING = r"(?m)^## My request(?: for Codex)?:[ \t]*$"
 """Codex puts pasted files and the state of an editor above this heading."""
 _ANSWER_CARD = "<send_user_message_question_reply>"
@@ -79,9 +79,9 @@ def prompt_steps(parts: list[str], who: str) -> list[Step]:
     text = original
     if text.startswith("# "):
         text = re.split(_REQUEST_HEADING, text, maxsplit=1)[-1].strip()
-    if len(text) < 500 and re.fullmatch(_BARE_COMMAND, text):
+    if len(text) < 500 and re.fullmatch(_ACCEPTED_PLAN, text):
         return [Step(PROMPT)]
-    return [Step(PROMPT, text, who, original)]
+    return [Step(PROMPT, text, SCRIPT if re.fullmatch(_BARE_COMMAND, text) else who, original)]
 
 
 def json_in(text: str | bytes) -> object:

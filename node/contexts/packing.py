@@ -287,13 +287,6 @@ class Packing:
     def is_full(self) -> bool:
         return self.tokens >= FULL_SHARE * self.max_tokens
 
-    def spare_chars(self) -> int:
-        """About how many more characters of prose or code fit."""
-        by_tokens = self.room * (CHARS_PER_TOKEN - 1)
-        if self.max_chars is None:
-            return by_tokens
-        return min(by_tokens, self.max_chars - len(self.text() or self._opening + CLOSING))
-
     def __contains__(self, memory_id: MemoryId) -> bool:
         return memory_id in self._lines
 

@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
 
 import numpy as np
+import trio
 
 from node.contexts.columns import Mask, Places, highest, id_of, places_in
 from node.contexts.draft import ContextDraft
 from node.contexts.hits import combined_score, worth_of_best
 from node.contexts.sharing import Source
 from node.contexts.tables import View
+from node.contexts.work.attempts import with_later_attempts
 from node.contexts.work.exchanges import Exchanges
 from node.contexts.work.passages import RunPassages
 from node.contexts.work.rules import MAX_TYPED_CHARS
 from node.contexts.work.runs import MIN_OUTCOME_CHARS, Run, is_request, with_records
 from node.contexts.work.subject import Scores, Subject, recency_factors, saturation
+from node.embed.embedder import INLINE_CHARACTERS, load_bundled
 from storage.filters import in_repository
 from storage.model import NO_DETAILS, MemoryId, to_ms
 from storage.postgres.pool import Tx
@@ -45,6 +48,8 @@ FOR_NEW_TASK: Final = Allowance(2.7, 3, 2)
 FOR_OTHER_PROMPTS: Final = Allowance(3.1, 2, 1)
 READ_EXCHANGES: Final = 8
 """The columns tell only whether an exchange has a word, so this many are read to count them."""
+MIN_COSINE: Final = 0.29
+"""Between the prompt and what would be quoted of an exchange."""
 
 
 class _Shortlist(NamedTuple):
@@ -79,8 +84,24 @@ async def add_close_exchanges(draft: ContextDraft) -> None:
     best = (-scores).argsort(kind="stable")[: allowance.exchanges]
     close = [runs[at] for at in best if scores[at] >= allowance.least_score]
     if close:
+        close = [await with_later_attempts(draft, each) for each in close]
         passages = RunPassages(draft, close, draft.hits, subject.words[: subject.prompt_words])
-        passages.add_with_requests(allowance.passages)
+        passages.add_with_requests(allowance.passages, await _nearness_test(prompt))
+
+
+async def _nearness_test(prompt: str) -> Callable[[str], bool]:
+    """Pasted logs and routine wording share words with anything, so a quotation must be near too.
+
+    The bundled model judges that whichever model the node uses, since it needs no request.
+    """
+    model = await trio.to_thread.run_sync(load_bundled)
+    (asked,) = model.embed_now([prompt[:INLINE_CHARACTERS]])
+
+    def is_near(quoted: str) -> bool:
+        (shown,) = model.embed_now([quoted[:INLINE_CHARACTERS]])
+        return bool(np.einsum("i,i", asked, shown) >= MIN_COSINE)
+
+    return is_near
 
 
 def _shortlist(
@@ -120,7 +141,8 @@ def _shortlist(
 
 
 def _scores(listed: _Shortlist, runs: Sequence[Run], subject: Subject) -> Scores:
-    texts = ["\n\n".join(turn.content for turn in run.records.values()) for run in runs]
+    own_turns = ([x for place, x in run.records.items() if place < run.size] for run in runs)
+    texts = ["\n\n".join(turn.content for turn in turns) for turns in own_turns]
     keywords = keywords_of(subject.words, [1.0] * len(subject.words))
     counts = PassagePool(texts, [each.forms for each in keywords]).counts_by_text()
     counts = np.maximum(counts, 1) * listed.held  # the index also knows words such as "a.py"

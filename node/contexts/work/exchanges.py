@@ -34,7 +34,7 @@ from storage.model import MemoryId, Resident
 from storage.row_table import ENDS_IN_QUESTION, OWN_WORDS, SPOKEN
 from storage.text.question import Words
 from storage.text.quotes import MAX_ANSWER_CHARS
-from storage.text.traits import ASKS, LENGTH, MAY_REVISE
+from storage.text.traits import ASKS, LENGTH
 
 
 class Exchanges:
@@ -125,14 +125,12 @@ class Exchanges:
                 found[exchange][turn - self.starts.item(exchange)] = hit
         return found
 
-    def _may_object(self, turn: int) -> bool:
-        """Whether the first turn after an exchange may take back its outcome."""
-        if (
-            turn == len(self.lengths)
-            or self._conversation_of[turn] != self._conversation_of[turn - 1]
-        ):
+    def _is_next_request(self, turn: int) -> bool:
+        """Whether the first turn after an exchange is a request in the same conversation."""
+        if turn == len(self.lengths):
             return False
-        return bool(self.is_request[turn] and self.rows["traits"].item(turn) & MAY_REVISE)
+        is_same = self._conversation_of[turn] == self._conversation_of[turn - 1]
+        return bool(is_same and self.is_request[turn])
 
     def memories(self, turns: Places) -> list[Resident | MemoryId]:
         return self._scope.memories_at(self._places[turns])
@@ -147,7 +145,7 @@ class Exchanges:
             lambda: words_held(self._scope, words, self._places[turns]),
         )
         places = sorted({*hits, *promising.tolist()})
-        if self._may_object(turns.stop):
+        if self._is_next_request(turns.stop):  # it may object, or say that the outcome has failed
             places.append(turns.stop - start)
         first = self.conversations.item(self._conversation_of[start])
         name = Conversation(

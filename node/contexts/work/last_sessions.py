@@ -17,32 +17,31 @@ from node.contexts.secret_texts import has_secret
 from node.contexts.tables import View
 from node.contexts.work.exchanges import Exchanges
 from node.contexts.work.runs import MIN_OUTCOME_CHARS, Answer, outcome_among
-from node.sessions.summaries import QUOTATION_CHARS, quotation
+from node.sessions.summaries import quotation
 from storage.filter_columns import SEQUENCE, SOURCE_TYPE
-from storage.model import NO_DETAILS, MemoryId, Resident
-from storage.row_table import LISTED
+from storage.model import NO_DETAILS, MemoryId, Resident, id_text, short_id
+from storage.row_table import LISTED, OWN_WORDS
 from storage.rows.memory import sessions
 from storage.text.compare.wording import topics_of
-from storage.text.passage_pool import PASSAGE_BYTES
-from storage.text.quotes import GAP
 
 SHOWN_SESSIONS: Final = 3
 MIN_TOPICS: Final = 6
 """A request and an answer with fewer content words, as "push it" and "Pushed.", tell nothing."""
-ENTRY_CHARS: Final = 50
-"""What the heading, the date and the second speaker's name take."""
+REQUEST_CHARS: Final = 90
+OUTCOME_CHARS: Final = 120
+"""A line tells only which session it was, since most starts need none of them."""
 
 
 class _Session(NamedTuple):
     """The memories that can stand for a session."""
 
     turns: Sequence[Resident | MemoryId]
-    """Its first request, the one that its outcome answers if that is another, and its outcome."""
+    """Its first request and its outcome."""
     summaries: Sequence[Resident | MemoryId]
 
 
 async def add_last_sessions(draft: ContextDraft) -> None:
-    """Add an entry for each of the last sessions. They share the room that is left."""
+    """Add a line for each of the last sessions."""
     if "summary" not in draft.wanted.sections:
         return
     tables = draft.tables
@@ -57,11 +56,9 @@ async def add_last_sessions(draft: ContextDraft) -> None:
     whole = [each for each in found if len(read(each.turns)) == len(each.turns)]
     shown = [each for each in whole if _is_worth_telling(draft, read(each.turns))][:SHOWN_SESSIONS]
     await draft.read_marks(x for each in shown for x in read((*each.turns, *each.summaries)))
-    for number, session in enumerate(shown):
-        most_chars = max(packing.spare_chars() // (len(shown) - number), PASSAGE_BYTES)
-        entry = _summary(draft.entries, read(session.summaries), most_chars)
-        entry = entry or _excerpts(draft.entries, read(session.turns), most_chars)
-        packing.add(draft.unseen([entry]))
+    lines = (_line(draft.entries, read(each.turns), read(each.summaries)) for each in shown)
+    for line in draft.unseen(lines):
+        packing.add([line])
 
 
 def _last_sessions(draft: ContextDraft, view: View) -> list[_Session]:
@@ -97,13 +94,16 @@ def _telling_turns(exchanges: Exchanges, turns: Places) -> list[int]:
     turns = turns[exchanges.has_request[of_turns]]
     requests = exchanges.starts[exchanges.exchange_of[turns]]
     answers = turns[~exchanges.is_request[turns] & (turns != requests)]
+    # What a command such as /commit answers is no outcome, unless nothing else was asked.
+    requests = exchanges.starts[exchanges.exchange_of[answers]]
+    of_person = exchanges.rows["traits"][requests] & OWN_WORDS
+    answers = answers[of_person > 0] if of_person.any() else answers
     if not len(answers):
         return []
     lengths = exchanges.lengths[answers].tolist()
     times = exchanges.rows["created"][answers].tolist()
     outcome = outcome_among([*map(Answer, answers.tolist(), lengths, times)])
-    last_request = exchanges.starts.item(exchanges.exchange_of[outcome])
-    return list(dict.fromkeys([requests.item(0), last_request, outcome]))
+    return [exchanges.starts.item(exchanges.exchange_of[answers[0]]), outcome]
 
 
 def _is_worth_telling(draft: ContextDraft, turns: Sequence[Resident]) -> bool:
@@ -116,25 +116,21 @@ def _is_worth_telling(draft: ContextDraft, turns: Sequence[Resident]) -> bool:
     return len(topics_of(said)) >= MIN_TOPICS
 
 
-def _summary(entries: Entries, summaries: Sequence[Resident], most_chars: int) -> Entry | None:
-    """The entry of a stored summary, if it is short. That of a compaction seldom is."""
+def _line(entries: Entries, turns: Sequence[Resident], summaries: Sequence[Resident]) -> Entry:
+    """The start of a stored summary, or else of the request and the outcome, with an id to open."""
     for each in summaries:
-        if len(each.content) <= most_chars and not has_secret(each.content):
-            return entries.of_summary(each.content, None, [each], is_excerpt=False)
-    return None
+        if not has_secret(each.content):
+            text = f"{_id_of(each)} {_start(each, REQUEST_CHARS + OUTCOME_CHARS)}"
+            return entries.of_summary(text, None, [each], is_excerpt=True)
+    request, outcome = turns
+    who = (request.details or NO_DETAILS).who
+    text = f"{who}: {_start(request, REQUEST_CHARS)} → {_start(outcome, OUTCOME_CHARS)}"
+    return entries.of_summary(f"{_id_of(outcome)} {text}", None, turns, is_excerpt=True)
 
 
-def _excerpts(entries: Entries, turns: Sequence[Resident], most_chars: int) -> Entry:
-    """The requests take up to a third of the room, and the outcome takes the rest."""
-    *requests, outcome = turns
-    room = most_chars - ENTRY_CHARS
-    request_chars = min(room // 3 // len(requests), QUOTATION_CHARS)
-    lines = [_line(each, request_chars) for each in requests]
-    lines.append(_line(outcome, min(room - sum(map(len, lines)), PASSAGE_BYTES)))
-    if len(requests) > 1:
-        lines.insert(1, GAP)
-    return entries.of_summary("\n".join(lines), None, turns, is_excerpt=True)
+def _id_of(memory: Resident) -> str:
+    return f"[{short_id(id_text(memory.id))}]"
 
 
-def _line(turn: Resident, most_chars: int) -> str:
-    return f"{(turn.details or NO_DETAILS).who}: {quotation(turn.content, most_chars)}"
+def _start(memory: Resident, most_chars: int) -> str:
+    return " ".join(quotation(memory.content, most_chars).split())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from heapq import heapify, heappop, heappush
 from itertools import islice
 from typing import Final
@@ -24,7 +24,7 @@ from node.contexts.work.team_turns import BEST_CONVERSATIONS
 from node.contexts.work.values import NOVELTY_WEIGHT, TurnSignals, passage_values
 from node.sessions.summaries import quotation
 from storage.model import NO_DETAILS, AgentId, Resident
-from storage.text.compare.retractions import is_objection
+from storage.text.compare.retractions import is_objection, reports_failure
 from storage.text.passage_pool import PassagePool
 from storage.text.passages import best_parts, keywords_of, quote_parts
 from storage.text.question import Words
@@ -89,7 +89,8 @@ class RunPassages:
             turns = conversation.records
             for place, turn in turns.items():
                 self._entries.places[turn.id] = (conversation.name, conversation.offset + place)
-                if is_own_turn(turn, self._draft.hidden):
+                is_next_task = place >= size and not _takes_back(turn)
+                if is_next_task or is_own_turn(turn, self._draft.hidden):
                     continue
                 previous = turns.get(place - 1)
                 is_reply = previous is not None and _speaker(previous) != _speaker(turn)
@@ -128,11 +129,11 @@ class RunPassages:
         hit = None if turn is None else self._hits.get(turn.id)
         return 0.0 if hit is None else hit.share
 
-    def add_with_requests(self, count: int) -> None:
+    def add_with_requests(self, count: int, is_near: Callable[[str], bool]) -> None:
         """Add each run whole or not at all: its request, and up to `count` passages of answers.
 
         An objection to those answers comes with them. A run is left out if the model has those
-        passages from an earlier context.
+        passages from an earlier context, or if all of that text is not near the prompt.
         """
         pool = self._pool
         for number in self._openings:
@@ -146,7 +147,8 @@ class RunPassages:
             beginnings = {at: quotation(self._turns[at].content) for at in sorted(requests)}
             if self._draft.unseen(answers) and not any(map(has_secret, beginnings.values())):
                 asked = [self._entry(at).quoting(text) for at, text in beginnings.items()]
-                self._packing.add([*asked, *answers])
+                if is_near("\n".join(each.content for each in (*asked, *answers))):
+                    self._packing.add([*asked, *answers])
 
     def _passages_of_answers(self, number: int) -> Iterator[int]:
         """The beginning of a run's outcome, and then the passages that match the prompt better.
@@ -160,6 +162,9 @@ class RunPassages:
             for at in later
             if self._conversations[at] == number and not is_request(self._turns[at])
         ]
+        # An answer that a failure has followed is no outcome, if there was a further attempt.
+        failures = [at for at in later if answers and at < answers[-1].turn and self._fails(at)]
+        answers = [each for each in answers if each.turn > max(failures, default=0)]
         if not answers:
             return
         outcome = outcome_among(answers)
@@ -171,15 +176,14 @@ class RunPassages:
         better = better[(-self._first_values[better]).argsort(kind="stable")]
         yield from filter(self._is_worth_showing, [*beginning.tolist(), *better.tolist()])
 
+    def _fails(self, at: int) -> bool:
+        return is_request(self._turns[at]) and reports_failure(self._turns[at].content)
+
     def _objections(self, number: int, after: int) -> list[int]:
         later = (
             at for at in range(after + 1, len(self._turns)) if self._conversations[at] == number
         )
-        return [
-            at
-            for at in later
-            if is_request(self._turns[at]) and is_objection(self._turns[at].content)
-        ]
+        return [at for at in later if _takes_back(self._turns[at])]
 
     def _request_before(self, answer: int) -> int:
         """The last request before a turn, such as "yes, the second"; of a long one, its start."""
@@ -276,6 +280,11 @@ class RunPassages:
         found = self._hits.get(turn.id)
         entry = self._entries.of("memories", turn, score=found.hit.score if found else None)
         return entry.quoting(quote_parts(turn.content, parts)) if parts else entry
+
+
+def _takes_back(turn: Resident) -> bool:
+    """Whether a request objects to the answer before it, or says that the answer has not helped."""
+    return is_request(turn) and (is_objection(turn.content) or reports_failure(turn.content))
 
 
 def _speaker(turn: Resident) -> tuple[AgentId, str | None]:

@@ -1,7 +1,8 @@
 """The rules that hold in a repository: what is pinned, claims, and explicit statements.
 
 Most of what a developer says holds only for the task at hand, even in the form of a rule. So a
-statement counts only if it is explicit, and stands in a note or in a short message of its own.
+statement counts only if it is explicit, and stands in a note or in a short message of its own. An
+instruction in a message must also say that it lasts.
 """
 
 from __future__ import annotations
@@ -38,6 +39,7 @@ from storage.row_table import (
 from storage.rows.memory import standing
 from storage.text.cues import Weight
 from storage.text.languages import words_of
+from storage.text.lapses import ALWAYS
 from storage.text.passage_pool import PASSAGE_BYTES
 from storage.text.passages import quote_parts
 from storage.text.quotes import GAP
@@ -49,6 +51,11 @@ MAX_TYPED_CHARS: Final = 1_000
 """A longer message is mostly pasted material, such as a plan or a log."""
 _NAMES_OPTION: Final = re.compile(r"(?<![\w.-])(?:\d|[A-F])(?![\w-]|\.\d)")
 """Finds the 2 in "I like option 2", which is a choice and no preference."""
+_FROM_NOW_ON: Final = re.compile(
+    r"\b(?:from now on|going forward|in (?:the )?future|every time|whenever|by default|as a rule"
+    r"|remember|in this (?:repo|repository|project|codebase)|ab (?:jetzt|sofort)|désormais"
+    r"|a partir de a[hg]ora|d'ora in poi|voortaan)\b"
+)
 
 
 async def read_rules(draft: ContextDraft) -> list[Entry]:
@@ -149,6 +156,14 @@ async def _ids_without_index(draft: ContextDraft, tx: Tx) -> list[MemoryId]:
     return [*stating, *await tables.neighbours_of(tx, stating, 1)]
 
 
+def _lasts(statement: StandingStatement, text: str) -> bool:
+    """An instruction such as "only push the docs folder" is for its task, unless it says more."""
+    if statement.weight is not Weight.RULE or statement.is_personal:
+        return statement.is_explicit
+    said = text[statement.start : statement.end].lower()
+    return statement.is_explicit and bool(ALWAYS.search(said) or _FROM_NOW_ON.search(said))
+
+
 def _is_taste(statement: StandingStatement) -> bool:
     return statement.is_personal and statement.weight is Weight.CLEAR
 
@@ -168,7 +183,9 @@ def _statement(entries: Entries, memory: Resident, *, is_answer: bool) -> Standi
     ]
     if details.who is not None:
         is_choice = is_answer or bool(_NAMES_OPTION.search(text))
-        found = [each for each in found if each.is_explicit and not (is_choice and _is_taste(each))]
+        found = [
+            each for each in found if _lasts(each, text) and not (is_choice and _is_taste(each))
+        ]
     if not found:
         return None
     if not is_here:  # even a gap would tell that more was said, perhaps about another client

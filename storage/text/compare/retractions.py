@@ -25,6 +25,13 @@ NEGATED_WORDS: Final = 2
 """A negation applies to at most this many content words after it."""
 OPENING_WORDS: Final = 4
 _NO_TOPICS: Final = WITHOUT_TOPIC | ANY_STOP_WORD | ANY_NEGATIONS
+_FAILURE: Final = re.compile(
+    r"\b(?:same (?:error|issue|problem|failure)|no luck|nope|not (?:working|fixed)"
+    r"|still (?:\w+ )?(?:fail\w*|broken|not|doesn.?t|isn.?t|can.?t|get\w*|see\w*|happen\w*)"
+    r"|(?:didn.?t|did not|doesn.?t|does not) (?:work|help|fix)|still the same"
+    r"|(?:gleiche|selbe)[rn]? fehler|même erreur|mismo error|mesmo erro|stesso errore)\b",
+    re.IGNORECASE,
+)
 _CLAUSE_END: Final = re.compile(r"[,;:.!?\n]")
 
 
@@ -45,6 +52,11 @@ def may_retract(later: str, earlier: str, /) -> bool:
         if is_tied and not sentence.endswith("?") and reports_change(sentence):
             return True
     return False
+
+
+def reports_failure(text: str) -> bool:
+    """Whether a message says that the last attempt has not helped, as "Same error" does."""
+    return bool(_FAILURE.search(text, 0, MAX_ANSWER_CHARS))
 
 
 def is_objection(text: str) -> bool:

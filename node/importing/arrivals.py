@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from node.importing.git_log import Change, Commit, Repository, paths_of
+from node.importing.hidden_files import is_hidden
 
 
 class Arrivals:
@@ -48,10 +49,9 @@ class Arrivals:
 
     def _may_be_read(self, rename: Change) -> bool:
         old = rename.old_path
-        own_names = old.relative_to(self._folder, walk_up=True).parts
-        is_hidden = any(name.startswith(".") and name != ".." for name in own_names)
+        was_hidden = is_hidden(old.relative_to(self._folder, walk_up=True))
         is_imported = any(map(old.is_relative_to, self._sources))
-        return old.suffix == rename.path.suffix and not is_hidden and not is_imported
+        return old.suffix == rename.path.suffix and not was_hidden and not is_imported
 
     def _with_past(self, commit: Commit, renames: Sequence[Change]) -> list[Commit]:
         if not renames:

@@ -19,6 +19,7 @@ from typing import Any, Final
 from node.importing.arrivals import Arrivals
 from node.importing.destination import Destination, NotAllowed, StoredText
 from node.importing.git_log import Commit, GitError, Repository
+from node.importing.hidden_files import is_hidden
 from node.importing.origins import Origin, names_in_source_ids, trail_of
 from node.importing.parsers.times import iso
 from node.importing.secret_sections import with_secrets_marked
@@ -195,8 +196,9 @@ class Documents:
             yield Timeline(changes, read, present, private, self.now)
 
     def _is_imported(self, path: Path, root: Path) -> bool:
-        is_hidden = any(part.startswith((".", "~$")) for part in path.relative_to(root).parts)
-        if is_hidden or not is_document(path, self._options) or path.is_symlink():
+        if is_hidden(path.relative_to(root)) or path.is_symlink():
+            return False
+        if not is_document(path, self._options):
             return False
         return not path.exists() or Origin.of(path).trail in self.findings.complete
 

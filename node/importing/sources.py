@@ -21,6 +21,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from unicodedata import is_normalized
 
 from node.importing.fitting import fitted
+from node.importing.hidden_files import is_hidden
 from node.importing.note_dates import orders_in_folder, time_of_headings
 from node.importing.notes import EMPTY_NOTE, read_note
 from node.importing.origins import Origin, label, readable
@@ -218,7 +219,7 @@ class _Reading:
             return
         for file in sorted(folder.iterdir()):
             name = f"{inside}{file.name}"
-            if file.name.startswith((".", "~$")):  # `~$`: Office's lock files
+            if is_hidden(Path(name)):
                 self.findings.note("left out: hidden files and folders", readable(name))
             elif root / name in self.options.ignored:
                 self.findings.note("left out: what git ignores", readable(name))
@@ -240,8 +241,8 @@ class _Reading:
     def _is_read(self, link: Path, root: Path) -> bool:
         """Whether the folder's reading comes to the target of a link by itself."""
         target = link.resolve()
-        is_hidden = any(part.startswith(".") for part in target.relative_to(root).parts)
-        return not is_hidden and _format_of(target, self.options) is not None
+        has_format = _format_of(target, self.options) is not None
+        return has_format and not is_hidden(target.relative_to(root))
 
     def _file(
         self, path: Path, given_name: str, format_: FileFormat, origin: Origin | None = None

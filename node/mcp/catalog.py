@@ -21,8 +21,8 @@ HEADERS: Final = {"Accept": "application/json", "MCP-Protocol-Version": "2025-11
 REPOSITORY_HEADER: Final = "Mnemesh-Repository"
 """The caller's code repository, percent-encoded."""
 INSTRUCTIONS: Final = (
-    "Persistent memory. Call recall before answering about earlier work, people or decisions. Call "
-    "remember for anything that will matter later: one self-contained fact per memory."
+    "Persistent memory. Call context before answering about earlier work, people or decisions. "
+    "Call remember for anything that will matter later: one self-contained fact per memory."
 )
 UNKNOWN_AUDIENCE: Final = (
     "Other agents and people may be able to read what you store; memory_status says who."
@@ -224,7 +224,7 @@ TOOLS: Final = (
     ),
     ToolDescription(
         "context",
-        "Get a briefing for a task: rules, the user's profile, relevant and recent memories.",
+        "Start here: the passages, notes and rules for a question or task, with sources.",
         {
             "query": _text("The task or question"),
             "max_tokens": _number(50, 32_000, 1_000),

@@ -132,3 +132,11 @@ def test_every_file_in_a_persons_export_is_private_and_scrubbed(signs, visibilit
         read = Read(name)
         assert set(read.field("visibility")) == {visibility}
         assert set(read.field("scrub")) == {visibility and True}
+
+
+def test_of_hidden_folders_only_the_guides_of_a_repository_are_read():
+    hidden = (".github/settings.json", ".github/.draft.md", ".notes/plan.md", ".github/.old/a.md")
+    read = (".github/SECURITY.md", ".gitlab/issue_templates/bug.md")
+    write(Path("repo"), {name: f'["The text of {name}"]' for name in (*hidden, *read)})
+    texts = "".join(Read("repo").field("content"))
+    assert tuple(name for name in (*hidden, *read) if name in texts) == read

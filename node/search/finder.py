@@ -27,6 +27,7 @@ from storage.kernels.words import Postings
 from storage.model import MemoryId, Resident
 from storage.postgres.pool import CALLER
 from storage.rows.search import cold_rows
+from storage.text.traits import SHAPE
 
 T = TypeVar("T")
 Row: TypeAlias = tuple[Part, int]
@@ -96,6 +97,8 @@ class Finder:
         self.cold: dict[MemoryId, Resident | None] = {}
         """The records of the index's rows that were read; None for one that may not be a hit."""
         self.cosines: dict[MemoryId, float] = {}
+        self.only_of_shape: dict[int, MemoryId] = {}
+        """For the shape of each recurring turn, the one turn that may be a hit."""
         self._wanted = wanted
         self._reads_cosines = reads_cosines
         self._now_ms = now_ms(context)
@@ -230,7 +233,7 @@ class Finder:
     def _run_under_lock[T](self, call: KernelCall[T]) -> _Attempt[T]:
         context = self.context
         words = context.residency.postings() if self.prepared.question.words else ()
-        accept = self._accepts if self._checks_records else None
+        accept = self._accepts if self._checks_records or self.only_of_shape else None
         searcher = context.residency.graph.searcher
         try:
             with searcher.lock:
@@ -280,6 +283,10 @@ class Finder:
         """Tell the kernel whether a row may be a hit. For an unread cold row, this is a guess."""
         if self._is_abandoned:
             raise _Abandoned
+        if self.only_of_shape and self._repeats_another(part, row):
+            return False
+        if not self._checks_records:
+            return True
         if part.records is None:
             memory_id = part.ids[row].tobytes()
             if memory_id in self.cold:
@@ -295,6 +302,13 @@ class Finder:
         if time.perf_counter() > self._inline_until:
             raise _TooSlowInline
         return self._may_be_hit(memory)
+
+    def _repeats_another(self, part: Part, row: int) -> bool:
+        columns = part.table.arrays
+        only = self.only_of_shape.get(columns["traits"].item(row) // SHAPE)
+        if only is None or not columns["sequences"].item(row):
+            return False
+        return only != (part.ids[row].tobytes() if part.records is None else part.records[row].id)
 
     async def _read_cold_records(self) -> list[Resident]:
         """Read and check the unread records; returns all that have passed so far."""

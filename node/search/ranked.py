@@ -75,6 +75,10 @@ class Search:
         records = self._finder.rows.records
         return {each.details.who for each in records if each and each.details and each.details.who}
 
+    def count_once(self, shape: int, turn: Resident) -> None:
+        """From now on, let this turn stand for all turns of its shape."""
+        self._finder.only_of_shape[shape] = turn.id
+
     async def rank_all_tiers(self, limit: int, depth: int) -> SearchResult:
         """Rank the best `depth` hits, of which the final answer will have at most `limit`."""
         finder = self._finder

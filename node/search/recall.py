@@ -32,6 +32,7 @@ from node.search.prepared_query import PreparedQuery
 from node.search.query import RecallQuery, degraded_searches, now_ms, prepare, read_question
 from node.search.ranked import Search, SearchResult, nearest_hits
 from node.search.ranking.recency import ranked_depth
+from node.search.ranking.recurring import MIN_RECURRENCES, recurring_turns, tells_apart
 from node.search.reranking import rerank
 from node.search.stages import Stage, Stages
 from node.search.traversal import GraphWalk, walk_of, with_claims
@@ -41,8 +42,10 @@ from storage.row_table import is_ordered
 from storage.rows.knowledge.graph_walk import WalkedClaim
 from storage.text.question import Question
 
-EXTRA_HITS_AFTER_FOLDING: Final = 40
-"""Further hits that are ranked when rewordings took the places of other facts."""
+EXTRA_HITS: Final = 40
+"""Further hits that are ranked when rewordings, records or polls took the places of other facts."""
+MIN_SUSPECTED_POLLS: Final = 4
+MAX_POLL_ROUNDS: Final = 4
 GRAPH_DEADLINE: Final = "graph: deadline"
 
 
@@ -230,11 +233,42 @@ async def _rank_and_order(
 
     found = await search.rank_all_tiers(limit, ranked_depth(prepared.question, limit))
     hits, has_room = ordered(found)
-    if has_room:
-        deeper = await search.rank_all_tiers(limit, limit + EXTRA_HITS_AFTER_FOLDING)
-        if deeper.hits:
-            return _Searched(prepared, deeper, ordered(deeper).hits)
-    return _Searched(prepared, found, hits)
+    has_polls = len(found.hits) >= limit and _may_have_polls(prepared, found)
+    if not (has_room or has_polls):
+        return _Searched(prepared, found, hits)
+    deeper = await search.rank_all_tiers(limit, limit + EXTRA_HITS)
+    if not deeper.hits:
+        return _Searched(prepared, found, hits)
+    hits = ordered(deeper).hits
+    if has_polls and (counted_once := await _count_polls_once(search, deeper, limit)):
+        # The other polls take only the places that nothing else needs.
+        first = {each.memory.id: each for each in ordered(counted_once).hits}
+        others = [each for each in hits if each.memory.id not in first][: limit - len(first)]
+        hits = sorted([*first.values(), *others], key=lambda each: -each.score)
+    return _Searched(prepared, deeper, hits)
+
+
+def _may_have_polls(prepared: PreparedQuery, found: SearchResult) -> bool:
+    """A context has a rule of its own for them, which also counts them."""
+    if prepared.keeps_weak or prepared.all_matches or prepared.is_for_context:
+        return False
+    may_repeat = found.ranking is not None and found.ranking.may_fold
+    if not may_repeat or tells_apart(found.question):
+        return False
+    return bool(recurring_turns(found.hits, MIN_SUSPECTED_POLLS))
+
+
+async def _count_polls_once(search: Search, found: SearchResult, limit: int) -> SearchResult | None:
+    """Rank again with only the best of each recurring turn; None if no turn recurs."""
+    result = None
+    for _ in range(MAX_POLL_ROUNDS):  # the replies to a poll may show only once the poll is gone
+        recurring = recurring_turns((result or found).hits, MIN_RECURRENCES)
+        if not recurring:
+            break
+        for shape, turns in recurring.items():
+            search.count_once(shape, turns[0].memory)
+        result = await search.rank_all_tiers(limit, limit + EXTRA_HITS)
+    return result
 
 
 async def _walk_graph(

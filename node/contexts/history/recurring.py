@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 
 from node.contexts.columns import NONE, Places, ScopePlaces, column_at, places_in, previous_turns
 from node.contexts.tables import View
+from node.search.ranking.recurring import MIN_RECURRENCES
 from storage.kernels.tables import Scope
 from storage.kernels.words import word_bits
 from storage.row_table import ENDS_IN_QUESTION, OWN_WORDS, shapes_of
@@ -24,8 +25,6 @@ from storage.text.question import Question
 from storage.text.quotes import MAX_ANSWER_CHARS
 from storage.text.traits import LENGTH
 
-MIN_RECURRENCES: Final = 12
-"""Fewer messages of one shape are more likely to be facts, such as the classes of a week."""
 MIN_RECURRING_CHARS: Final = 12
 """A shorter one, such as "yes", means something else each time."""
 

@@ -23,6 +23,7 @@ from storage.model import NO_DETAILS, MemoryId, Resident, id_text, short_id
 from storage.row_table import LISTED, OWN_WORDS
 from storage.rows.memory import sessions
 from storage.text.compare.wording import topics_of
+from storage.text.quotes import GAP
 
 SHOWN_SESSIONS: Final = 3
 MIN_TOPICS: Final = 6
@@ -123,9 +124,14 @@ def _line(entries: Entries, turns: Sequence[Resident], summaries: Sequence[Resid
             text = f"{_id_of(each)} {_start(each, REQUEST_CHARS + OUTCOME_CHARS)}"
             return entries.of_summary(text, None, [each], is_excerpt=True)
     request, outcome = turns
-    who = (request.details or NO_DETAILS).who
-    text = f"{who}: {_start(request, REQUEST_CHARS)} → {_start(outcome, OUTCOME_CHARS)}"
-    return entries.of_summary(f"{_id_of(outcome)} {text}", None, turns, is_excerpt=True)
+    asked = f"{_speaker(request)}: {_start(request, REQUEST_CHARS).removesuffix(f' {GAP}')}"
+    answered = f"{_speaker(outcome)}: {_start(outcome, OUTCOME_CHARS)}"
+    text = f"{_id_of(outcome)} {asked} {GAP} {answered}"
+    return entries.of_summary(text, None, turns, is_excerpt=True)
+
+
+def _speaker(turn: Resident) -> str | None:
+    return (turn.details or NO_DETAILS).who
 
 
 def _id_of(memory: Resident) -> str:

@@ -16,13 +16,13 @@ import numpy as np
 from node.contexts.columns import NONE, Mask, ScopePlaces, column_at, id_of
 from node.contexts.draft import ContextDraft
 from node.contexts.entries import Entries
-from node.contexts.history.recurring import MIN_RECURRENCES
 from node.contexts.packing import Entry
 from node.contexts.request import is_own_turn
 from node.contexts.secret_texts import has_secret
 from node.contexts.standing import Standing, declared_profile, without_outdated
 from node.contexts.tables import View
 from node.contexts.work.turn_labels import Labels
+from node.search.ranking.recurring import MIN_RECURRENCES
 from storage.filter_columns import AGENT, HAS_USER, applies_in
 from storage.filters import in_repository
 from storage.kernels.tables import Scope

@@ -30,7 +30,6 @@ from storage.text.traits import LONGEST_REWORDED
 
 MIN_SCORE_SHARE: Final = 0.25
 """A crowd gives way to hits with at least this share of its best score."""
-MIN_RECURRING_HITS: Final = 8
 
 _DIGITS: Final = re.compile(r"\d+")
 _RELATIVE_TIME: Final = re.compile(
@@ -106,7 +105,7 @@ def _crowd_leaders(
     folded_into: Mapping[int, int],
 ) -> dict[int, int]:
     """Map the index of each member of a crowd to that of the crowd's best hit, its leader."""
-    leader_of = _recurring(memories, question)
+    leader_of: dict[int, int] = {}
     for best, others in _possible_crowds(memories, prefixes, question):
         if best in folded_into:
             continue
@@ -127,22 +126,6 @@ def _crowd_leaders(
                 if at not in folded_into and at not in leader_of:
                     leader_of[at] = leader
     return leader_of
-
-
-def _recurring(memories: Sequence[Resident], question: Question) -> dict[int, int]:
-    """The crowds of turns that differ only in their numbers and dates, as hourly polls do."""
-    by_shape: dict[int, list[int]] = {}
-    for at, memory in enumerate(memories):
-        if is_ordered(memory) and len(memory.content) <= LONGEST_REWORDED:
-            by_shape.setdefault(traits.traits_of(memory.content)[0] // traits.SHAPE, []).append(at)
-    return {
-        at: best
-        for best, *others in by_shape.values()
-        if 1 + len(others) >= MIN_RECURRING_HITS
-        for at in others
-        if _may_fold(memories[best], memories[at], question)
-        and question.terms.isdisjoint(_DIGITS.findall(memories[at].content))
-    }
 
 
 def _possible_crowds(

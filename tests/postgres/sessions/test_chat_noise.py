@@ -47,6 +47,8 @@ async def test_a_poll_counts_once(edge, ending, tier):
         assert ("sesame" in found, "boiler" in found, found.count(POLL)) == (True, True, 1)
         assert sum(map(found.count, REPLIES)) <= len(REPLIES)
         assert "[the last of 200 like it]" in found
+    hits = await post(edge, "memory/recall", query="What needs attention?", user_id="ann")
+    assert any("boiler" in each["content"] for each in hits["results"])
 
 
 async def test_the_prompt_tells_recurring_messages_apart(edge):
@@ -54,6 +56,8 @@ async def test_the_prompt_tells_recurring_messages_apart(edge):
     await talk(edge, "invoices", invoices, hours_apart=24)
     found = await text(edge, "Were invoices 1004 and 1011 paid?")
     assert [n for n in range(1_000, 1_030) if f"Invoice {n}" in found] == [1_004, 1_011, 1_029]
+    hits = await post(edge, "memory/recall", query="Which invoices are paid?", user_id="ann")
+    assert sum("Invoice" in each["content"] for each in hits["results"]) >= 9
 
 
 async def test_the_one_reply_to_a_poll_that_reports_something_is_found(edge):

@@ -119,6 +119,28 @@ async def test_the_narration_that_an_earlier_release_stored_is_left_out(shop):
     assert await lines(shop, ASKED) == [f"user: {ROUNDING[0]}", f"assistant: {ROUNDING[1]}"]
 
 
+@pytest.mark.parametrize("tier", TIERS)
+async def test_a_task_comes_with_the_outcome_of_its_last_attempt(shop, tier):
+    failed = "I now store the amounts of an invoice as decimals, so no cent of VAT gets lost. " * 7
+    attempts = (f"{failed}That should fix it.", "Same error as before", "I cleared the cache.")
+    later = ("It still fails", ROUNDING[1], *chore("banner"))
+    await work(shop, "vat", ROUNDING[0], *attempts, *later)
+    await move_to(shop, tier)
+    expected = [f"user: {ROUNDING[0]}", "user: It still fails", f"assistant: {ROUNDING[1]}"]
+    assert await lines(shop, ASKED) == expected
+
+
+async def test_an_attempt_that_stayed_the_last_comes_with_its_failure(shop):
+    await work(shop, "vat", *ROUNDING, "That didn't help")
+    assert "user: That didn't help" in await lines(shop, ASKED)
+
+
+async def test_words_deep_in_a_pasted_log_do_not_make_an_exchange_close(shop):
+    log = "worker 3 started; heartbeat ok; queue drained\n" * 8 + f"{ASKED}\n" * 3
+    await work(shop, "log", f"Why is the docker image so large?\n{log}", chore("image")[1])
+    assert await lines(shop, ASKED) == []
+
+
 async def test_a_choice_stays_with_the_request_that_led_to_it(shop):
     await work(
         shop, "vat", ROUNDING[0], "Shall I round once, or keep the lines?", "once", ROUNDING[1]
@@ -238,6 +260,8 @@ async def test_an_explicit_rule_comes_at_each_start(shop, said, quoted):
     "said",
     [
         "ok i am logged in",
+        "only push the docs folder",
+        "Don't touch the migrations.",
         "I like option 2",
         "always fill in the name?",
         "but we only commit if a file has changed, right?",
@@ -273,21 +297,27 @@ async def test_a_start_has_rules_notes_and_the_last_three_sessions(shop, tier):
     await work(shop, "rule", "Always use pnpm here.", "Understood.", days_ago=1)
     await post(shop, "memory/remember", content="Staging is heron-7.", metadata=HERE)
     await post(shop, "memory/remember", content="Deploy on Mondays.", pinned=True)
-    await work(shop, "vat", *ROUNDING, "commit", "Committed.", days_ago=4)
+    vat = await work(shop, "vat", *ROUNDING, "commit", "Committed.", days_ago=4)
     await work(shop, "two", *chore("basket"), "And the banner?", chore("banner")[1], days_ago=3)
     await work(shop, "nothing", "ok i am logged in", "Great.", days_ago=2)
     await move_to(shop, tier)
     assert await section(shop, "profile") == ["Deploy on Mondays.", "Always use pnpm here."]
     assert await section(shop, "recent") == ["Staging is heron-7."]
     latest, earlier, earliest = await section(shop, "summary")
-    assert latest.split("\n") == [
-        f"user: {chore('basket')[0]}",
-        "…",
-        "user: And the banner?",
-        f"assistant: {chore('banner')[1]}",
-    ]
-    assert earlier == f"user: {ROUNDING[0]}\nassistant: {ROUNDING[1]}"
-    assert earliest.startswith(f"user: {chore(PARTS[0])[0]}")
+    assert f"] user: {chore('basket')[0]} … assistant: There were none for the banner" in latest
+    assert earlier.startswith(f"[{vat[1][:8]}] user: {ROUNDING[0]} … assistant: The cause is that")
+    assert chore(PARTS[0])[0] in earliest
+    assert all(len(each) < 260 and "\n" not in each for each in (latest, earlier, earliest))
+
+
+async def test_the_receipt_of_a_command_is_no_outcome(shop):
+    receipt = "I have committed the change to the invoices and pushed the branch. " * 9
+    await work(shop, "vat", *ROUNDING, days_ago=4)
+    said = [{"role": "assistant", "name": "script", "content": "/commit"}]
+    said.append({"role": "assistant", "content": receipt})
+    await post(shop, "sessions/append", session="vat", messages=said, metadata=HERE, only_new=True)
+    assert "The cause is that" in (await section(shop, "summary"))[0]
+    assert await lines(shop, ASKED) == [f"user: {ROUNDING[0]}", f"assistant: {ROUNDING[1]}"]
 
 
 async def test_what_does_not_fit_into_a_start_comes_with_the_first_prompt(shop):

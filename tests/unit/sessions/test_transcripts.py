@@ -116,15 +116,27 @@ def test_a_plan_is_kept_only_once_it_is_approved() -> None:
     [
         ("<command-name>/exit</command-name>\n<command-message>exit</command-message>", None),
         ("<command-name>/model</command-name>\n<command-args>opus</command-args>", None),
-        ("<command-message>review</command-message>\n<command-name>/review</command-name>", None),
-        ("/workflows:review", None),
         ("/review the cache", "/review the cache"),
         ("/etc/hosts", "/etc/hosts"),
         ("# Notes\nKeep this heading.", "# Notes\nKeep this heading."),
     ],
 )
-def test_a_bare_command_is_not_stored(typed: str, expected: str | None) -> None:
+def test_a_local_command_is_not_stored(typed: str, expected: str | None) -> None:
     assert kept(user(typed)) == ([("user", expected)] if expected else [])
+
+
+@pytest.mark.parametrize(
+    "typed", ["<command-message>go</command-message>\n<command-name>/go</command-name>", "/go"]
+)
+def test_a_bare_command_is_a_request_but_not_the_users_words(typed: str) -> None:
+    assert kept(user(typed)) == [("script", "/go")]
+
+
+def test_the_notice_of_a_loaded_tool_is_not_stored() -> None:
+    line = user("")
+    result = {"type": "tool_result", "tool_use_id": "1", "content": []}
+    line["message"]["content"] = [result, {"type": "text", "text": "Tool loaded."}]
+    assert kept(line) == []
 
 
 @pytest.mark.parametrize(

@@ -1866,6 +1866,7 @@ class LeftOutMemory(Record, frozen=True, kw_only=True):
     label: str | None
     created_at: datetime
     reason: str
+    held_until: datetime | None = None
 
 
 class LeftoverInfo(Record, frozen=True, kw_only=True):

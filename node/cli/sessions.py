@@ -88,7 +88,8 @@ def context(
         for title, name in (("included", "parts"), ("left out", "left_out")):
             for each in answer[name]:
                 start = shorten(each["content"], EXPLAINED_CHARS, placeholder=" …")
-                click.echo(f"{title:8}  {each['reason']:15}  {safe(start)}")
+                mark = "[replaced] " if "held_until" in each else ""
+                click.echo(f"{title:8}  {each['reason']:15}  {mark}{safe(start)}")
     for name in answer["degraded"]:
         click.echo(f"incomplete: {safe(name)}", err=True)
 

@@ -9,6 +9,7 @@ from node.contexts.packing import Entry, Section
 from node.contexts.secret_texts import has_secret
 from node.contexts.small_talk import is_pleasantry
 from storage.model import Resident
+from storage.text.standing import EXAMINED
 
 WhyIncluded: TypeAlias = Literal[
     "constraint",
@@ -67,6 +68,8 @@ def best_left_out(draft: ContextDraft) -> list[LeftOut]:
 
 
 def _why_left_out(draft: ContextDraft, memory: Resident) -> WhyLeftOut:
+    if has_secret(memory.content[:EXAMINED]):
+        return "secret"
     whole = draft.entries.of("memories", memory)
     if memory.id in draft.excluded or whole.is_among(draft.wanted.exclude):
         return "excluded"
@@ -75,6 +78,4 @@ def _why_left_out(draft: ContextDraft, memory: Resident) -> WhyLeftOut:
         return "repeats"
     if is_pleasantry(memory.content):
         return "small_talk"
-    if memory.id not in draft.of_library and has_secret(memory.content):
-        return "secret"
     return "no_room" if memory.id in draft.omitted else "weak"

@@ -107,6 +107,8 @@ class Tables:
         )
         self._finder = Finder(context, prepared, Stages(deadline=np.inf), wanted=0)
         self._passes_anywhere = ResidentFilter(prepared, now_ms(context))
+        self.may_have_general = True
+        """False once the rows have shown that the viewer sees only a user's memories."""
         self.lacks_older = False
         """Whether the cold index was not usable, and older memories were left out for that."""
 
@@ -161,6 +163,7 @@ class Tables:
                 key: (each, no_vector) for key, each in self.given.items() if key not in located
             }
             if not outside:
+                self.may_have_general = not all(part.is_personal for part in scope.parts)
                 return copy(View(scope, given, unindexed=given[:0]))
             part = _part_of(list(outside.values()))
             scope = self._finder.scope([*scope.parts, part])

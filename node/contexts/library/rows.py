@@ -23,6 +23,7 @@ from node.contexts.hits import RatedHits
 from node.contexts.library import shelves
 from node.contexts.tables import Tables, View
 from node.contexts.tokens import CHARS_PER_TOKEN
+from node.memory.writing.drafts import DEFAULT_TYPE
 from node.search.prepared_query import PreparedQuery
 from storage.filter_columns import TYPE
 from storage.kernels.tables import Scope
@@ -84,6 +85,8 @@ class _Picked(NamedTuple):
 
 async def read_library(tables: Tables, hits: RatedHits, max_tokens: int) -> Found:
     """The best memories of each source, and the notes near the best notes."""
+    if not tables.may_have_general:
+        return Found([], (), [], [])
     query = tables.queries[0]
     question = query.question
     # The words of a date are left out, since a period counts by the dates of the memories.
@@ -113,13 +116,15 @@ def _pick(
     places = scope.with_traits(LISTED)
     rows = {name: column_at(scope, name, places) for name in shelves.ROW_NAMES}
     is_in_library = shelves.are_in_library(rows)
+    if not is_in_library.any():
+        return _Picked([], [], [], [])
     places = places[is_in_library]
     rows = {name: column[is_in_library] for name, column in rows.items()}
     sources = shelves.sources_of(rows)
     sizes = np.bincount(sources)
     scores, rarities = word_scores(scope, words, partial(term_weights, words), places)
     scores /= scores.max(initial=0.0) or 1.0
-    has_named_type = _have_named_type(rows["kinds"], words) & (sources == shelves.NOTES)
+    has_named_type = _have_named_type(rows["kinds"], words) & (sources != shelves.DOCUMENTS)
     scores[has_named_type] = (1 + scores[has_named_type]) / 2
     cosines_of_hits = _cosines_of_hits(view, places, hits)
 
@@ -179,6 +184,7 @@ def meaning_and_words(cosines: Floats, words: Floats) -> Floats:
 def _have_named_type(kinds: NDArray[np.uint64], words: Words) -> Mask:
     """Mark the rows whose type is a word of the question, as in "our decisions"."""
     names = {name for forms in words for name in (*forms, forms[0].removesuffix("s"))}
+    names.discard(DEFAULT_TYPE)
     return np.isin(TYPE.of(kinds), np.array([*map(TYPE.packed, names)], np.uint64))
 
 

@@ -8,7 +8,7 @@ Library       offers the passages of each source, and makes their entries
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -16,18 +16,22 @@ import numpy as np
 
 from node.contexts.columns import places_in
 from node.contexts.draft import Considered, ContextDraft
-from node.contexts.hits import worth_of
-from node.contexts.library.rows import Found, read_library
+from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS, worth_of
+from node.contexts.library.replacements import read_replacements
+from node.contexts.library.rows import Found, Item, read_library
 from node.contexts.library.shelves import NOTES, is_in_library
-from node.contexts.library.values import Values
+from node.contexts.library.values import PASSAGE_BYTES, Values
 from node.contexts.packing import Entry
 from node.contexts.secret_texts import has_secret
-from node.contexts.sharing import MIN_PRIORITY, Offer, Source
+from node.contexts.sharing import FULL_WORTH, MIN_PRIORITY, Offer, Source
 from node.contexts.small_talk import is_pleasantry
-from storage.model import MemoryId, Resident, to_ms
+from node.sessions.summaries import quotation
+from storage.model import NO_DETAILS, MemoryId, Resident, to_ms
+from storage.sections import is_past
 from storage.text.languages import has_phrase, words_of
 from storage.text.passages import quote_parts
 from storage.text.question import Question, Wanted
+from storage.text.quotes import MAX_ANSWER_CHARS
 from storage.text.sentences import Span
 
 ENTRY_TOKENS: Final = 20
@@ -35,38 +39,59 @@ ENTRY_TOKENS: Final = 20
 MISSED_SHARE: Final = 0.5
 """A memory that does not fit counts as omitted if it has this share of the best one's worth."""
 
+type Replacements = Mapping[MemoryId, Resident]
 type Companions = Callable[[Entry], Sequence[Entry]]
 """Returns the entries without which an entry would mislead."""
 
 
 async def library_sources(draft: ContextDraft, companions: Companions) -> list[Source]:
     """A source for the notes, one for the documents, and one for each type of record."""
-    hits = [each for each in draft.hits.values() if is_in_library(each.hit.memory)]
-    question = draft.tables.queries[0].question if draft.has_search else None
-    if question is None or not hits:
+    if not draft.has_search:
         return []
-    found = await _read(draft, question)
-    await draft.read_marks(each.memory for each in found.items)
+    question = draft.tables.queries[0].question
+    found, replacements = await _read(draft, question)
+    if not found.items:
+        return []
+    await draft.read_marks([*(each.memory for each in found.items), *replacements.values()])
     floor = draft.entries.context.settings.relevance_floor
     values = Values(found, draft.hits, question.periods, floor)
-    best_relevance = max(values.relevance.max(initial=0.0), *(each.hit.relevance for each in hits))
-    library = Library(draft, found, values, worth_of(hits[0].share, best_relevance), companions)
+    library = Library(draft, found, values, replacements, companions)
     return [library.offers(source) for source in sorted({each.source for each in found.items})]
 
 
-async def _read(draft: ContextDraft, question: Question) -> Found:
+async def _read(draft: ContextDraft, question: Question) -> tuple[Found, Replacements]:
     """The present memories, and for a question about the past also those that were replaced."""
     max_tokens = draft.wanted.max_tokens
     present = await read_library(draft.tables, draft.hits, max_tokens)
     if draft.wanted.filters.as_of or not _is_about_past(question, to_ms(draft.wanted.now)):
-        return present
+        return present, {}
     # Many earlier wordings of a few sections could leave no room for the present ones.
     every = await read_library(draft.tables.with_superseded(), draft.hits, max_tokens)
+    replaced = {each.memory.id for each in every.items if _needs_replacement(each.memory)}
+    replacements = {}
+    if replaced:
+        entries = draft.entries
+        replacements = await entries.context.db.read(read_replacements, entries, replaced)
+    lacking = replaced - {key for key, each in replacements.items() if not has_secret(each.content)}
     items = {each.memory.id: each for each in present.items if each.source != NOTES}
     for each in every.items:
-        if not (each.memory.superseded and has_secret(each.memory.content)):
+        if each.memory.id not in lacking:
             items.setdefault(each.memory.id, each)
-    return every._replace(items=list(items.values()))
+    return every._replace(items=list(items.values())), replacements
+
+
+def _needs_replacement(memory: Resident) -> bool:
+    """An earlier wording of a file was true in its time. Any other may simply have been wrong."""
+    return memory.superseded and not is_past((memory.details or NO_DETAILS).source_id)
+
+
+def _best_worth(draft: ContextDraft, found: Found, values: Values) -> float:
+    """What the best passage is worth beside the offers of other sources."""
+    if any(each.has_named_type for each in found.items):
+        return FULL_WORTH
+    hits = [each for each in draft.hits.values() if is_in_library(each.hit.memory)]
+    relevance = max([values.relevance.max(initial=0.0), *(each.hit.relevance for each in hits)])
+    return worth_of(hits[0].share if hits else 1.0, relevance)
 
 
 def _is_about_past(question: Question, now_ms: int) -> bool:
@@ -83,15 +108,16 @@ class Library:
         draft: ContextDraft,
         found: Found,
         values: Values,
-        best_worth: float,
+        replacements: Replacements,
         companions: Companions,
     ) -> None:
         self._draft = draft
         self._items = found.items
         self._values = values
         self._pool = values.pool
-        self._best_worth = best_worth
-        self._worth = values.worth * best_worth
+        self._best_worth = _best_worth(draft, found, values)
+        self._worth = values.worth * self._best_worth
+        self._replacements = replacements
         self._companions = companions
         self._sources = np.array([each.source for each in found.items], np.intp)[values.pool.texts]
         self._quoted: dict[MemoryId, list[Span]] = defaultdict(list)
@@ -99,19 +125,30 @@ class Library:
     async def offers(self, source: int) -> Source:
         """The passages of one source."""
         draft = self._draft
-        passages = self._distinct(source)
-        for at in reversed(passages):  # so that the best passage of a memory stands for it
+        for at in self._distinct(source):
             memory = self._memory_of(at)
             worth = self._worth.item(at)
             is_match = self._values.matches_itself.item(at)
-            draft.of_library[memory.id] = Considered(memory, worth, is_match)
+            draft.of_library.setdefault(memory.id, Considered(memory, worth, is_match))
+            tokens = self._pool.tokens.item(at)
+            if tokens <= draft.packing.room:
+                offer = Offer(min(worth, self._best_worth), tokens + ENTRY_TOKENS)
+                if self._has_unasked_secret(at) or not (yield offer) or self._add(at):
+                    continue
             if worth >= MISSED_SHARE * self._best_worth:
                 draft.omitted.add(memory.id)
-        for at in passages:
-            tokens = self._pool.tokens.item(at)
-            offer = Offer(min(self._worth.item(at), self._best_worth), tokens + ENTRY_TOKENS)
-            if tokens <= draft.packing.room and (yield offer):
-                self._add(at)
+
+    def _has_unasked_secret(self, at: int) -> bool:
+        """A prompt asks for a secret by sharing words with it, but never for a replaced one."""
+        memory = self._memory_of(at)
+        if memory.superseded and self._draft.wanted.filters.as_of is None:
+            return has_secret(memory.content)
+        if self._values.coverage[at] >= MIN_COVERAGE_FOR_SECRETS:
+            return False
+        # The words that tell a secret may be beyond the edge of the passage.
+        start, end = self._pool.span(at)
+        body = self._values.bodies[self._pool.texts.item(at)]
+        return has_secret(body[max(start - MAX_ANSWER_CHARS, 0) : end + MAX_ANSWER_CHARS])
 
     def _distinct(self, source: int) -> list[int]:
         """The passages that are worth offering, the best first. Of equal ones, the latest stays."""
@@ -133,8 +170,8 @@ class Library:
         memory = self._memory_of(at)
         return memory.superseded, -memory.stated_ms
 
-    def _add(self, at: int) -> None:
-        """Add a passage, after the headings of its section, if it fits."""
+    def _add(self, at: int) -> bool:
+        """Add a passage if it fits, after the headings of its section, and with its replacement."""
         draft = self._draft
         number = self._pool.texts.item(at)
         item = self._items[number]
@@ -142,12 +179,23 @@ class Library:
         body_start = len(memory.content) - len(self._values.bodies[number])
         span = self._pool.span(at)
         parts = [*self._quoted[memory.id], Span(body_start + span.start, body_start + span.end)]
-        rated = draft.hits.get(memory.id)
-        entry = draft.entries.of("memories", memory, score=rated.hit.score if rated else None)
-        entry = entry.quoting(quote_parts(memory.content, [Span(0, body_start), *parts]))
+        text = quote_parts(memory.content, [Span(0, body_start), *parts])
+        entry = self._entry(item).quoting(text)
+        group = [entry, *self._companions(entry)]
+        if (current := self._replacements.get(memory.id)) and current.id not in draft.packing:
+            start = quotation(current.content, PASSAGE_BYTES)
+            group.append(draft.entries.of("memories", current).quoting(start))
+        if not draft.packing.add(group):
+            return False
+        self._quoted[memory.id] = parts
+        return True
+
+    def _entry(self, item: Item) -> Entry:
+        entries = self._draft.entries
+        rated = self._draft.hits.get(item.memory.id)
+        entry = entries.of("memories", item.memory, score=rated.hit.score if rated else None)
         if item.source != NOTES:
-            entry = msgspec.structs.replace(entry, shelf=draft.entries.shelf_of(memory))
-        elif item.has_named_type:
-            entry = msgspec.structs.replace(entry, kind=memory.type)
-        if draft.packing.add([entry, *self._companions(entry)]):
-            self._quoted[memory.id] = parts
+            return msgspec.structs.replace(entry, shelf=entries.shelf_of(item.memory))
+        return (
+            msgspec.structs.replace(entry, kind=item.memory.type) if item.has_named_type else entry
+        )

@@ -1,7 +1,7 @@
 """What each passage of the library is worth for a question. No IO.
 
 A passage is worth its match, by meaning and by words. The file and headings above it count among
-its words, as do a record's author and a note's type. Then:
+its words, as do a record's author and a type that the question names. Then:
 
 - A memory of a small source counts more, or thirty notes would drown among 2,000 commits.
 - A good note brings its thread: the notes that share its rare words or its meaning.
@@ -24,7 +24,7 @@ from node.contexts.columns import Floats, Mask
 from node.contexts.hits import RatedHits, least_relevance
 from node.contexts.library.rows import Found, Item, meaning_and_words
 from node.contexts.library.shelves import DOCUMENTS, NOTES
-from node.embed.calibration import relevance
+from node.embed.calibration import MEANING_SHARE
 from node.search.ranking.periods import DAY_MS
 from storage.file_names import file_of
 from storage.model import NO_DETAILS, Resident
@@ -73,9 +73,9 @@ class Values:
         of_items = self.pool.texts
 
         cosines = np.array([each.cosine for each in items], np.float32)[of_items]
-        words, coverage = self._word_scores()
+        words, self.coverage = self._word_scores()
         matches = meaning_and_words(cosines, words)
-        self.relevance = relevance(cosines, coverage)  # type: ignore[arg-type]
+        self.relevance = MEANING_SHARE * cosines + (1 - MEANING_SHARE) * self.coverage
         """How well each passage matches, whatever else was found."""
         rated = [hits.get(each.memory.id) for each in items]
         shares = np.array([each.share if each else 0.0 for each in rated], np.float32)
@@ -154,8 +154,9 @@ def _title(item: Item) -> str:
     memory = item.memory
     details = memory.details or NO_DETAILS
     headings = memory.content.removesuffix(_body(memory))
-    name = memory.type if item.has_named_type else details.who
-    return f"{file_of(details.sequence, details.source_id) or name or ''} {headings}"
+    kind = memory.type if item.has_named_type else None
+    names = (file_of(details.sequence, details.source_id), kind, details.who, headings)
+    return " ".join(filter(None, names))
 
 
 def _factor(item: Item, periods: Sequence[Period]) -> float:

@@ -178,6 +178,7 @@ class LeftOutMemory(Result):
     label: str | None
     created_at: Time
     reason: WhyLeftOut
+    held_until: Omittable[Time] = UNSET
 
 
 class PromptContext(Result):
@@ -412,7 +413,7 @@ def _part(draft: ContextDraft, entry: Entry, *, explain: bool) -> ContextPart:
         [*map(id_text, entry.conflicts_with)] or UNSET,
         UNSET if entry.conversation is None else entry.conversation.session,
         [OutdatedFact(each.fact, each.since) for each in entry.shown_endings] or UNSET,
-        UNSET if entry.superseded_at is None else iso_time(entry.superseded_at),
+        _held_until(entry),
         why_included(draft, entry) if explain else UNSET,
     )
 
@@ -421,7 +422,14 @@ def _left_out(entries: Entries, left_out: LeftOut) -> LeftOutMemory:
     memory, reason = left_out
     entry = entries.of("memories", memory)
     start = "" if reason == "secret" else quotation(memory.content)
-    return LeftOutMemory(id_text(memory.id), start, entry.label, iso_time(entry.moment[0]), reason)
+    said_at = iso_time(entry.moment[0])
+    return LeftOutMemory(
+        id_text(memory.id), start, entry.label, said_at, reason, _held_until(entry)
+    )
+
+
+def _held_until(entry: Entry) -> Omittable[Time]:
+    return UNSET if entry.superseded_at is None else iso_time(entry.superseded_at)
 
 
 def _recall_input(agent: AgentProfile, given: ContextInput) -> RecallInput:

@@ -16,7 +16,7 @@ from node.contexts.request import hidden_turns
 from node.contexts.secret_texts import has_secret
 from node.contexts.tables import View
 from node.contexts.work.exchanges import Exchanges
-from node.contexts.work.runs import MIN_OUTCOME_CHARS, Answer, outcome_among
+from node.contexts.work.runs import MIN_OUTCOME_CHARS, Answer, outcome_among, takes_back
 from node.sessions.summaries import quotation
 from storage.filter_columns import SEQUENCE, SOURCE_TYPE
 from storage.model import NO_DETAILS, MemoryId, Resident, id_text, short_id
@@ -28,7 +28,7 @@ from storage.text.quotes import GAP
 SHOWN_SESSIONS: Final = 3
 MIN_TOPICS: Final = 6
 """A request and an answer with fewer content words, as "push it" and "Pushed.", tell nothing."""
-REQUEST_CHARS: Final = 90
+REQUEST_CHARS: Final = 70
 OUTCOME_CHARS: Final = 120
 """A line tells only which session it was, since most starts need none of them."""
 
@@ -37,7 +37,9 @@ class _Session(NamedTuple):
     """The memories that can stand for a session."""
 
     turns: Sequence[Resident | MemoryId]
-    """Its first request and its outcome."""
+    """Its first request, the one that its outcome answers if that is another, and its outcome."""
+    reaction: Sequence[Resident | MemoryId]
+    """The request after the outcome, if there is one."""
     summaries: Sequence[Resident | MemoryId]
 
 
@@ -48,7 +50,7 @@ async def add_last_sessions(draft: ContextDraft) -> None:
     tables = draft.tables
     packing = draft.packing
     found = await tables.columns(partial(_last_sessions, draft), tables.newest_ids)
-    wanted = [memory for each in found for memory in (*each.turns, *each.summaries)]
+    wanted = [memory for each in found for part in each for memory in part]
     records = await tables.records_of(wanted, tables.filters)
 
     def read(memories: Sequence[Resident | MemoryId]) -> list[Resident]:
@@ -57,7 +59,7 @@ async def add_last_sessions(draft: ContextDraft) -> None:
     whole = [each for each in found if len(read(each.turns)) == len(each.turns)]
     shown = [each for each in whole if _is_worth_telling(draft, read(each.turns))][:SHOWN_SESSIONS]
     await draft.read_marks(x for each in shown for x in read((*each.turns, *each.summaries)))
-    lines = (_line(draft.entries, read(each.turns), read(each.summaries)) for each in shown)
+    lines = (_line(draft.entries, *map(read, each)) for each in shown)
     for line in draft.unseen(lines):
         packing.add([line])
 
@@ -83,9 +85,10 @@ def _last_sessions(draft: ContextDraft, view: View) -> list[_Session]:
     for at in latest[: 4 * SHOWN_SESSIONS].tolist():
         if turns := _telling_turns(exchanges, np.arange(firsts[at], ends[at])):
             own_summaries = summaries[summarised == SEQUENCE.of(rows["sources"][turns[0]])]
-            found.append(
-                _Session(exchanges.memories(np.array(turns)), scope.memories_at(own_summaries))
-            )
+            after = exchanges.ends.item(exchanges.exchange_of[turns[-1]])
+            reaction = np.arange(after, min(after + 1, ends.item(at)))
+            told = map(exchanges.memories, (np.array(turns), reaction))
+            found.append(_Session(*told, scope.memories_at(own_summaries)))
     return found
 
 
@@ -104,7 +107,8 @@ def _telling_turns(exchanges: Exchanges, turns: Places) -> list[int]:
     lengths = exchanges.lengths[answers].tolist()
     times = exchanges.rows["created"][answers].tolist()
     outcome = outcome_among([*map(Answer, answers.tolist(), lengths, times)])
-    return [exchanges.starts.item(exchanges.exchange_of[answers[0]]), outcome]
+    last_request = exchanges.starts.item(exchanges.exchange_of[outcome])
+    return list(dict.fromkeys([requests.item(0), last_request, outcome]))
 
 
 def _is_worth_telling(draft: ContextDraft, turns: Sequence[Resident]) -> bool:
@@ -117,21 +121,26 @@ def _is_worth_telling(draft: ContextDraft, turns: Sequence[Resident]) -> bool:
     return len(topics_of(said)) >= MIN_TOPICS
 
 
-def _line(entries: Entries, turns: Sequence[Resident], summaries: Sequence[Resident]) -> Entry:
-    """The start of a stored summary, or else of the request and the outcome, with an id to open."""
+def _line(
+    entries: Entries,
+    turns: Sequence[Resident],
+    reaction: Sequence[Resident],
+    summaries: Sequence[Resident],
+) -> Entry:
+    """The start of a stored summary, or else of each telling turn, with an id to open."""
     for each in summaries:
         if not has_secret(each.content):
             text = f"{_id_of(each)} {_start(each, REQUEST_CHARS + OUTCOME_CHARS)}"
             return entries.of_summary(text, None, [each], is_excerpt=True)
-    request, outcome = turns
-    asked = f"{_speaker(request)}: {_start(request, REQUEST_CHARS).removesuffix(f' {GAP}')}"
-    answered = f"{_speaker(outcome)}: {_start(outcome, OUTCOME_CHARS)}"
-    text = f"{_id_of(outcome)} {asked} {GAP} {answered}"
-    return entries.of_summary(text, None, turns, is_excerpt=True)
+    outcome = turns[-1]
+    quoted = [*turns, *(x for x in reaction if takes_back(x) and not has_secret(x.content))]
+    said = [_said(each, OUTCOME_CHARS if each is outcome else REQUEST_CHARS) for each in quoted]
+    text = f" {GAP} ".join(each.removesuffix(f" {GAP}") for each in said)
+    return entries.of_summary(f"{_id_of(outcome)} {text} {GAP}", None, quoted, is_excerpt=True)
 
 
-def _speaker(turn: Resident) -> str | None:
-    return (turn.details or NO_DETAILS).who
+def _said(turn: Resident, most_chars: int) -> str:
+    return f"{(turn.details or NO_DETAILS).who}: {_start(turn, most_chars)}"
 
 
 def _id_of(memory: Resident) -> str:

@@ -19,12 +19,19 @@ from node.contexts.request import LAST_TURNS, is_own_turn
 from node.contexts.secret_texts import has_secret
 from node.contexts.sharing import Offer, Source
 from node.contexts.small_talk import is_pleasantry, is_trace
-from node.contexts.work.runs import MIN_OUTCOME_CHARS, Answer, Run, is_request, outcome_among
+from node.contexts.work.runs import (
+    MIN_OUTCOME_CHARS,
+    Answer,
+    Run,
+    is_request,
+    outcome_among,
+    takes_back,
+)
 from node.contexts.work.team_turns import BEST_CONVERSATIONS
 from node.contexts.work.values import NOVELTY_WEIGHT, TurnSignals, passage_values
 from node.sessions.summaries import quotation
 from storage.model import NO_DETAILS, AgentId, Resident
-from storage.text.compare.retractions import is_objection, reports_failure
+from storage.text.compare.retractions import reports_failure
 from storage.text.passage_pool import PassagePool
 from storage.text.passages import best_parts, keywords_of, quote_parts
 from storage.text.question import Words
@@ -89,7 +96,7 @@ class RunPassages:
             turns = conversation.records
             for place, turn in turns.items():
                 self._entries.places[turn.id] = (conversation.name, conversation.offset + place)
-                is_next_task = place >= size and not _takes_back(turn)
+                is_next_task = place >= size and not takes_back(turn)
                 if is_next_task or is_own_turn(turn, self._draft.hidden):
                     continue
                 previous = turns.get(place - 1)
@@ -183,7 +190,7 @@ class RunPassages:
         later = (
             at for at in range(after + 1, len(self._turns)) if self._conversations[at] == number
         )
-        return [at for at in later if _takes_back(self._turns[at])]
+        return [at for at in later if takes_back(self._turns[at])]
 
     def _request_before(self, answer: int) -> int:
         """The last request before a turn, such as "yes, the second"; of a long one, its start."""
@@ -280,11 +287,6 @@ class RunPassages:
         found = self._hits.get(turn.id)
         entry = self._entries.of("memories", turn, score=found.hit.score if found else None)
         return entry.quoting(quote_parts(turn.content, parts)) if parts else entry
-
-
-def _takes_back(turn: Resident) -> bool:
-    """Whether a request objects to the answer before it, or says that the answer has not helped."""
-    return is_request(turn) and (is_objection(turn.content) or reports_failure(turn.content))
 
 
 def _speaker(turn: Resident) -> tuple[AgentId, str | None]:

@@ -18,6 +18,7 @@ from node.contexts.packing import Conversation
 from node.contexts.work.turn_labels import labels_of
 from storage.conversations import LONGEST_SILENCE_MS
 from storage.model import NO_DETAILS, AgentId, MemoryId, Resident
+from storage.text.compare.retractions import is_objection, reports_failure
 from storage.text.passage_pool import PASSAGE_BYTES
 from storage.text.standing import is_own_words
 
@@ -68,6 +69,11 @@ def is_request(turn: Resident) -> bool:
     """Whether a person or a script has said it."""
     details = turn.details or NO_DETAILS
     return details.who == SCRIPT or is_own_words(details)
+
+
+def takes_back(turn: Resident) -> bool:
+    """Whether a request objects to the answer before it, or says that the answer has not helped."""
+    return is_request(turn) and (is_objection(turn.content) or reports_failure(turn.content))
 
 
 def outcome_among(answers: Sequence[Answer]) -> int:

@@ -7,7 +7,7 @@ import { T } from "../texts.js";
 
 const C = T.context;
 const BUDGET = 1000;
-const memoryText = (row) => html`<div class="text clipped">${row.label && `${row.label}: `}${row.content}</div>`;
+const memoryText = (row) => html`<div class="text clipped">${row.held_until && C.replaced}${row.label && `${row.label}: `}${row.content}</div>`;
 
 export function TryPrompt({ scope, me, changed }) {
   const [asked, ask] = useState(null); // not in the address, since a prompt is a user's text

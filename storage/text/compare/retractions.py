@@ -26,12 +26,14 @@ NEGATED_WORDS: Final = 2
 OPENING_WORDS: Final = 4
 _NO_TOPICS: Final = WITHOUT_TOPIC | ANY_STOP_WORD | ANY_NEGATIONS
 _FAILURE: Final = re.compile(
-    r"\b(?:same (?:error|issue|problem|failure)|no luck|nope|not (?:working|fixed)"
-    r"|still (?:\w+ )?(?:fail\w*|broken|not|doesn.?t|isn.?t|can.?t|get\w*|see\w*|happen\w*)"
-    r"|(?:didn.?t|did not|doesn.?t|does not) (?:work|help|fix)|still the same"
+    r"\W*(?:(?:no|hm+|ok|okay|ugh|sorry|unfortunately|but|and|well|i|i.m|we|got|get|getting|the"
+    r"|it|it.s|that|that.s|this|they|they.re|is|are|am)\W+){0,4}"
+    r"(?:same (?:error|issue|problem|failure)|no luck|nope|not (?:working|fixed)|still"
+    r"|(?<=\w )keeps? \w+ing|(?:didn.?t|did not|doesn.?t|does not) (?:work|help|fix)"
     r"|(?:gleiche|selbe)[rn]? fehler|même erreur|mismo error|mesmo erro|stesso errore)\b",
     re.IGNORECASE,
 )
+"""Only at the start of a message, since "the toggle is not working" has a subject of its own."""
 _CLAUSE_END: Final = re.compile(r"[,;:.!?\n]")
 
 
@@ -56,7 +58,7 @@ def may_retract(later: str, earlier: str, /) -> bool:
 
 def reports_failure(text: str) -> bool:
     """Whether a message says that the last attempt has not helped, as "Same error" does."""
-    return bool(_FAILURE.search(text, 0, MAX_ANSWER_CHARS))
+    return bool(_FAILURE.match(text, 0, MAX_ANSWER_CHARS))
 
 
 def is_objection(text: str) -> bool:

@@ -130,6 +130,17 @@ async def test_a_task_comes_with_the_outcome_of_its_last_attempt(shop, tier):
     assert await lines(shop, ASKED) == expected
 
 
+async def test_a_failure_of_something_else_ends_a_task(shop):
+    other = "Thanks, that works. Different thing: the dark mode is not working on Safari"
+    await work(shop, "vat", *ROUNDING, other, chore("dark mode")[1])
+    assert await lines(shop, ASKED) == [f"user: {ROUNDING[0]}", f"assistant: {ROUNDING[1]}"]
+
+
+async def test_the_line_of_a_session_tells_that_its_work_was_reverted(shop):
+    await work(shop, "vat", *ROUNDING, "no, revert that", "Reverted.", days_ago=1)
+    assert (await section(shop, "summary"))[0].endswith("… user: no, revert that …")
+
+
 async def test_an_attempt_that_stayed_the_last_comes_with_its_failure(shop):
     await work(shop, "vat", *ROUNDING, "That didn't help")
     assert "user: That didn't help" in await lines(shop, ASKED)
@@ -304,10 +315,10 @@ async def test_a_start_has_rules_notes_and_the_last_three_sessions(shop, tier):
     assert await section(shop, "profile") == ["Deploy on Mondays.", "Always use pnpm here."]
     assert await section(shop, "recent") == ["Staging is heron-7."]
     latest, earlier, earliest = await section(shop, "summary")
-    assert f"] user: {chore('basket')[0]} … assistant: There were none for the banner" in latest
+    assert f"] user: {chore('basket')[0]} … user: And the banner? … assistant: There" in latest
     assert earlier.startswith(f"[{vat[1][:8]}] user: {ROUNDING[0]} … assistant: The cause is that")
     assert chore(PARTS[0])[0] in earliest
-    assert all(len(each) < 260 and "\n" not in each for each in (latest, earlier, earliest))
+    assert all(len(each) < 300 and "\n" not in each for each in (latest, earlier, earliest))
 
 
 async def test_the_receipt_of_a_command_is_no_outcome(shop):

@@ -199,3 +199,57 @@ async def test_an_agents_token_may_name_only_colleagues_in_a_filter(team):
         assert [each["agent"] for each in (await recall(**filters)).json()["results"]] == ["oncall"]
     for name in ("stranger", "nobody"):
         assert (await recall(agent=[name])).status_code == 403
+
+
+async def test_a_secret_comes_only_for_a_prompt_that_asks_for_it(team):
+    notes = (
+        "Booked Hotel Zuiderzee in Rotterdam for the offsite on 3 March",
+        "Paid Zuiderzee with the company Visa 4111 1111 1111 1111, CVV 737",
+        *(f"The {each} of the lift was replaced." for each in PARTS),
+    )
+    await store(team, "oncall", *({"content": each} for each in notes))
+    for budget in (95, 1_000):
+        found = await context(
+            team, "Where is the offsite?", "user", max_tokens=budget, explain=True
+        )
+        assert "4111" not in str(found)
+    assert notes[0] in found["text"]
+    assert "4111" in (await context(team, "Which Visa paid Zuiderzee?", "user"))["text"]
+
+
+@pytest.mark.parametrize("reader", READERS)
+async def test_a_replaced_note_comes_only_with_what_stands_in_its_place(team, reader):
+    ids = []
+    for day, text in (
+        ("2024-03-01", "The office is in Lisbon."),
+        ("2025-06-01", "The company has moved to Oslo."),
+        ("2026-01-01", "Everybody sits in Bergen."),
+    ):
+        note = {"agent_id": "oncall", "visibility": "global", "created_at": day}
+        ids = [(await post(team, "memory/remember", content=text, replaces=ids, **note))["id"]]
+    asked = "Where was the office in 2024?"
+    text = (await context(team, asked, reader, sections=["memories"]))["text"]
+    assert "] agent oncall: The office is in Lisbon." in text
+    assert "Bergen" in text
+
+    await post(team, "memory/modify", id=ids[0], agent_id="oncall", visibility="private")
+    assert "Bergen" not in (text := (await context(team, asked, reader))["text"])
+
+
+async def test_a_removed_section_is_found_for_a_question_about_the_past(team):
+    history = {"2020-01-01": {"Backups": "Backups run nightly to Falkenstein."}, "2023-01-01": {}}
+    await store_history(team, "ops.md@k3j5x2", history, "librarian")
+    text = (await context(team, "Where did the nightly backups go?", "user"))["text"]
+    assert "[held until 2023-01-01] Backups" in text
+
+
+async def test_a_type_alone_finds_notes_and_records(team):
+    await store(team, "oncall", {"content": "No deploys on Fridays.", "type": "decision"})
+    ticket = {"content": "The lift sticks.", "type": "ticket", "source_id": "7"}
+    await store(team, "librarian", ticket)
+    for asked, expected in (
+        ("our decisions", "No deploys on Fridays."),
+        ("tickets", "The lift sticks."),
+    ):
+        parts = (await context(team, f"List all {asked}", "user"))["parts"]
+        assert [each["content"] for each in parts] == [expected]

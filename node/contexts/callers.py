@@ -21,7 +21,7 @@ MAX_START_CHARS: Final = 2_300
 MORE: Final = "At least {} more did not fit; search with narrower words."
 MAX_COUNTED: Final = 999
 MIN_ROOM_FOR_MORE: Final = 400
-"""In fewer tokens, that line would displace too much."""
+"""In fewer tokens, keeping room for that line would displace too much."""
 
 
 async def fill(draft: ContextDraft) -> None:
@@ -38,7 +38,8 @@ async def _fill_for_chat(draft: ContextDraft) -> None:
     """A chat, or an agent of a team. Each context replaces the last, so it may fill its budget."""
     history = await History.read(draft)
     draft.add_each(await draft.first_entries())
-    sources = [*history.sources(), *await library_sources(draft, history.updates_of)]
+    library = await library_sources(draft, history.updates_of)
+    sources = [*history.sources(), *library]
     has_subject = history.has_clear_hit
     if draft.background.has_opening:
         wanted_worth = LESSER_WORTH if has_subject else FULL_WORTH
@@ -46,21 +47,22 @@ async def _fill_for_chat(draft: ContextDraft) -> None:
     if findings.are_due(draft):
         worth = SPARE_WORTH if has_subject else LESSER_WORTH
         sources.append(findings.offers(draft, worth, history.is_secret))
-    async with _saying_what_is_left(draft):
+    # A user's long history always has more, so saying that would only displace a fact.
+    async with _saying_what_is_left(draft, keeps_room=bool(library) or not history.is_of_user):
         await share_budget(draft.packing, sources)
         history.finish()
 
 
 @asynccontextmanager
-async def _saying_what_is_left(draft: ContextDraft) -> AsyncIterator[None]:
-    """Keep room for the line that counts what did not fit, and end the context with that line."""
+async def _saying_what_is_left(draft: ContextDraft, *, keeps_room: bool) -> AsyncIterator[None]:
+    """End the context with a line that counts what did not fit, if there is room for that line."""
     packing = draft.packing
-    has_line = draft.has_search and packing.room >= MIN_ROOM_FOR_MORE
-    packing.end_with(MORE.format(MAX_COUNTED) if has_line else "")
+    if keeps_room and draft.has_search and packing.room >= MIN_ROOM_FOR_MORE:
+        packing.end_with(MORE.format(MAX_COUNTED))
     yield
     draft.omitted = {each for each in draft.omitted if each not in packing}
     count = min(len(draft.omitted), MAX_COUNTED)
-    packing.end_with(MORE.format(count) if has_line and count else "")
+    packing.end_with(MORE.format(count) if count and draft.has_search else "")
     # Excluded entries are removed only now, so that no weaker entry has taken their room.
     draft.excluded.update(packing.remove(draft.wanted.exclude))
 
@@ -91,7 +93,7 @@ async def _fill_for_coding_prompt(draft: ContextDraft) -> None:
         await add_close_exchanges(draft)
     elif draft.has_search:
         sources = [*await library_sources(draft, lambda _: ()), *await exchanges_of_hits(draft)]
-        async with _saying_what_is_left(draft):
+        async with _saying_what_is_left(draft, keeps_room=True):
             await share_budget(draft.packing, sources)
     draft.add_each([*notes, *rules])
     if draft.background.has_opening:

@@ -249,10 +249,12 @@ class Packing:
         self._last_line = ""
 
     def end_with(self, line: str) -> None:
-        """Set the line after all entries, which may be empty. The caller knows that it fits."""
-        for text, change in ((self._last_line, -1), (line, 1)):
-            self._used_tokens += change * (count_tokens(text) + 1) if text else 0
-        self._last_line = line
+        """Replace the line after all entries by this one, or by none if this one does not fit."""
+        if self._last_line:
+            self._used_tokens -= count_tokens(self._last_line) + 1
+        tokens = count_tokens(line) + 1 if line else 0
+        self._last_line = line if tokens <= self.room else ""
+        self._used_tokens += tokens if self._last_line else 0
 
     @property
     def entries(self) -> list[Entry]:

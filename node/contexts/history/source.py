@@ -45,6 +45,7 @@ class History:
         self._chooser = Chooser(draft, shortlist.offers)
         self._options = self._chooser.options(shortlist.with_passage)
         self.has_clear_hit = shortlist.offers.has_clear_hit
+        self.is_of_user = shortlist.offers.candidates.has_user
         self.updates_of = self._chooser.updates_of
 
     @classmethod
@@ -79,7 +80,7 @@ class History:
             if offers.is_offered[at] and (rated := draft.hits.get(hit.memory.id)):
                 (of_history if offers.is_history[at] else of_others).append(rated)
         # A prompt often needs a fact about its user with which it shares no word.
-        least = FULL_WORTH if offers.candidates.has_user else LESSER_WORTH
+        least = FULL_WORTH if self.is_of_user else LESSER_WORTH
         worth = max(worth_of_best(of_history), least)
         sources = [self._chooser.offers(self._options, worth, is_general=False)]
         if any(self._options.are_general):

@@ -196,6 +196,6 @@ class Library:
         entry = entries.of("memories", item.memory, score=rated.hit.score if rated else None)
         if item.source != NOTES:
             return msgspec.structs.replace(entry, shelf=entries.shelf_of(item.memory))
-        return (
-            msgspec.structs.replace(entry, kind=item.memory.type) if item.has_named_type else entry
-        )
+        if item.has_named_type:
+            return msgspec.structs.replace(entry, kind=item.memory.type)
+        return entry

@@ -233,7 +233,7 @@ async def test_a_replaced_note_comes_only_with_what_stands_in_its_place(team, re
     assert "Bergen" in text
 
     await post(team, "memory/modify", id=ids[0], agent_id="oncall", visibility="private")
-    assert "Bergen" not in (text := (await context(team, asked, reader))["text"])
+    assert "Bergen" not in (await context(team, asked, reader))["text"]
 
 
 async def test_a_removed_section_is_found_for_a_question_about_the_past(team):

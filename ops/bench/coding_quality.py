@@ -26,7 +26,7 @@ from ops.mesh.nodes import ROOT, Node
 
 LIMITS: Final[dict[str, tuple[str, Relation, float]]] = {
     "characters": ("characters with a prompt, on average", "<=", 800),
-    "on_subject": ("quoted characters on the prompt's subject", ">=", 0.5),
+    "on_subject": ("quoted characters on the prompt's subject", ">=", 0.55),
     "silent": ("prompts that get nothing, where nothing is related", ">=", 0.5),
     "useful": ("prompts that have a useful phrase, where there is one", ">=", 0.333),
     "lasting": ("lasting statements, of the old words at a start", ">=", 0.5),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -24,7 +24,6 @@ from node.contexts.library import shelves
 from node.contexts.tables import Tables, View
 from node.contexts.tokens import CHARS_PER_TOKEN
 from node.memory.writing.drafts import DEFAULT_TYPE
-from node.search.prepared_query import PreparedQuery
 from storage.filter_columns import TYPE
 from storage.kernels.tables import Scope
 from storage.kernels.vectors import Centred, cosines_at
@@ -33,7 +32,7 @@ from storage.model import MemoryId, Resident
 from storage.postgres.pool import Tx
 from storage.row_table import LISTED
 from storage.text.passages import searched_words
-from storage.text.question import Words
+from storage.text.question import Question, Words
 from storage.text.traits import LENGTH
 from storage.words.bm25 import term_weights
 
@@ -68,40 +67,46 @@ class Item(NamedTuple):
 class Found(NamedTuple):
     """What a context considers of the library."""
 
-    items: list[Item]
-    words: Words
-    rarities: list[float]
+    size: int
+    """The number of all its memories that the viewer sees."""
+    items: Sequence[Item] = ()
+    words: Words = ()
+    rarities: Sequence[float] = ()
     """The weight of each of the `words`."""
-    seeds: list[MemoryId]
+    seeds: Sequence[MemoryId] = ()
+
+
+class Reading(NamedTuple):
+    """What is read of the library."""
+
+    hits: RatedHits
+    max_tokens: int
+    only_for_type: bool = False
+    """Read nothing, unless the question names a type that some memory has."""
+    known_size: int = 0
+    """Read nothing if the library has no more memories than these, which were considered."""
 
 
 class _Picked(NamedTuple):
-    memories: list[Resident | MemoryId]
-    values: list[tuple[int, float, float, float, bool, tuple[float, ...]]]
+    found: Found
+    """Without its items."""
+    memories: Sequence[Resident | MemoryId] = ()
+    values: Sequence[tuple[int, float, float, float, bool, tuple[float, ...]]] = ()
     """The other fields of each `Item`."""
-    rarities: list[float]
-    seeds: list[MemoryId]
 
 
-async def read_library(tables: Tables, hits: RatedHits, max_tokens: int) -> Found:
+async def read_library(tables: Tables, wanted: Reading) -> Found:
     """The best memories of each source, and the notes near the best notes."""
     if not tables.may_have_general:
-        return Found([], (), [], [])
-    query = tables.queries[0]
-    question = query.question
-    # The words of a date are left out, since a period counts by the dates of the memories.
-    aside = [(each,) for each in sorted(question.names | question.identifiers)]
-    words = searched_words([*question.topic_words, *aside])
-    chars = max(max_tokens, MIN_READ_TOKENS) * CHARS_PER_TOKEN
-    pick = partial(_pick, query, words, hits, chars, tables.context.embedder.dimension)
-    picked = await tables.columns(pick, _only_hits)
+        return Found(0)
+    picked = await tables.columns(partial(_pick, tables, wanted), _only_hits)
     records = await tables.allowed_records(picked.memories)
     items = [
         Item(record, *values)
         for record, values in zip(records, picked.values, strict=True)
         if record is not None
     ]
-    return Found(items, words, picked.rarities, picked.seeds)
+    return picked.found._replace(items=items)
 
 
 async def _only_hits(tx: Tx) -> list[MemoryId]:
@@ -109,24 +114,27 @@ async def _only_hits(tx: Tx) -> list[MemoryId]:
     return []
 
 
-def _pick(
-    query: PreparedQuery, words: Words, hits: RatedHits, chars: int, dimension: int, view: View
-) -> _Picked:
+def _pick(tables: Tables, wanted: Reading, view: View) -> _Picked:
     scope = view.scope
+    query = tables.queries[0]
+    words = _searched_words(query.question)
     places = scope.with_traits(LISTED)
     rows = {name: column_at(scope, name, places) for name in shelves.ROW_NAMES}
     is_in_library = shelves.are_in_library(rows)
-    if not is_in_library.any():
-        return _Picked([], [], [], [])
     places = places[is_in_library]
     rows = {name: column[is_in_library] for name, column in rows.items()}
+    has_named_type = _have_named_type(rows["kinds"], words)
+    if len(places) <= wanted.known_size or (wanted.only_for_type and not has_named_type.any()):
+        return _Picked(Found(len(places)))
+
     sources = shelves.sources_of(rows)
     sizes = np.bincount(sources)
     scores, rarities = word_scores(scope, words, partial(term_weights, words), places)
     scores /= scores.max(initial=0.0) or 1.0
-    has_named_type = _have_named_type(rows["kinds"], words) & (sources != shelves.DOCUMENTS)
+    has_named_type &= sources != shelves.DOCUMENTS
     scores[has_named_type] = (1 + scores[has_named_type]) / 2
-    cosines_of_hits = _cosines_of_hits(view, places, hits)
+    cosines_of_hits = _cosines_of_hits(view, places, wanted.hits)
+    chars = max(wanted.max_tokens, MIN_READ_TOKENS) * CHARS_PER_TOKEN
 
     cosines = np.zeros(len(places), np.float32)
     is_read = np.zeros(len(places), np.bool_)
@@ -138,8 +146,7 @@ def _pick(
         own = np.sort(highest(own, scores[own] + is_read[own], MAX_COMPARED))
         if query.has_vector:
             cosines[own] = cosines_at(scope, places[own], query.vector).clip(min=0)
-        matches = meaning_and_words(cosines[own], scores[own])
-        ranked = own[(-matches).argsort(kind="stable")]
+        ranked = own[(-meaning_and_words(cosines[own], scores[own])).argsort(kind="stable")]
         is_read[ranked[: _count_within(scope, places[ranked], chars)]] = True
         if periods := query.question.periods:  # later texts must not take all places
             end_ms = max(each.end_ms for each in periods)
@@ -147,6 +154,7 @@ def _pick(
             is_read[early[: _count_within(scope, places[early], chars // 2)]] = True
         if source == shelves.NOTES:
             seeds = ranked[:SEEDS]
+            dimension = tables.context.embedder.dimension
             nearness = np.zeros((len(seeds), len(places)), np.float32)
             nearness[:, own] = _nearness(scope, places[own], dimension, own.searchsorted(seeds))
             for to_seed in nearness:
@@ -165,7 +173,14 @@ def _pick(
         strict=True,
     )
     seed_ids = [*map(id_of, scope.memories_at(places[seeds]))]
-    return _Picked(scope.memories_at(places[read]), list(values), rarities, seed_ids)
+    found = Found(len(places), (), words, rarities, seed_ids)
+    return _Picked(found, scope.memories_at(places[read]), list(values))
+
+
+def _searched_words(question: Question) -> Words:
+    """Without the words of a date, since a period counts by the dates of the memories."""
+    aside = [(each,) for each in sorted(question.names | question.identifiers)]
+    return searched_words([*question.topic_words, *aside])
 
 
 def _count_within(scope: Scope, places: ScopePlaces, chars: int) -> int:

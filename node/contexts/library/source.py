@@ -18,7 +18,7 @@ from node.contexts.columns import places_in
 from node.contexts.draft import Considered, ContextDraft
 from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS, worth_of
 from node.contexts.library.replacements import read_replacements
-from node.contexts.library.rows import Found, Item, read_library
+from node.contexts.library.rows import Found, Item, Reading, read_library
 from node.contexts.library.shelves import NOTES, is_in_library
 from node.contexts.library.values import PASSAGE_BYTES, Values
 from node.contexts.packing import Entry
@@ -61,12 +61,18 @@ async def library_sources(draft: ContextDraft, companions: Companions) -> list[S
 
 async def _read(draft: ContextDraft, question: Question) -> tuple[Found, Replacements]:
     """The present memories, and for a question about the past also those that were replaced."""
-    max_tokens = draft.wanted.max_tokens
-    present = await read_library(draft.tables, draft.hits, max_tokens)
+    # A user's history takes half of the budget.
+    max_tokens = draft.wanted.max_tokens // (1 if draft.tables.viewer.user_id is None else 2)
+    has_hit = any(x.is_relevant and is_in_library(x.hit.memory) for x in draft.hits.values())
+    wanted = Reading(draft.hits, max_tokens, only_for_type=not has_hit)
+    present = await read_library(draft.tables, wanted)
     if draft.wanted.filters.as_of or not _is_about_past(question, to_ms(draft.wanted.now)):
         return present, {}
     # Many earlier wordings of a few sections could leave no room for the present ones.
-    every = await read_library(draft.tables.with_superseded(), draft.hits, max_tokens)
+    wanted = Reading(draft.hits, max_tokens, known_size=present.size)
+    every = await read_library(draft.tables.with_superseded(), wanted)
+    if not every.items:
+        return present, {}
     replaced = {each.memory.id for each in every.items if _needs_replacement(each.memory)}
     replacements = {}
     if replaced:
@@ -133,7 +139,8 @@ class Library:
             tokens = self._pool.tokens.item(at)
             if tokens <= draft.packing.room:
                 offer = Offer(min(worth, self._best_worth), tokens + ENTRY_TOKENS)
-                if self._has_unasked_secret(at) or not (yield offer) or self._add(at):
+                is_unwanted = is_pleasantry(memory.content) or self._has_unasked_secret(at)
+                if is_unwanted or not (yield offer) or self._add(at):
                     continue
             if worth >= MISSED_SHARE * self._best_worth:
                 draft.omitted.add(memory.id)
@@ -161,7 +168,7 @@ class Library:
             if self._age(at) < self._age(rival):
                 self._worth[at] = self._worth[rival]
                 latest[pool.fingerprints.item(at)] = at
-        return [at for at in latest.values() if not is_pleasantry(self._memory_of(at).content)]
+        return list(latest.values())
 
     def _memory_of(self, at: int) -> Resident:
         return self._items[self._pool.texts.item(at)].memory

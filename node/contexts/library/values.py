@@ -13,12 +13,11 @@ The weights were chosen from a coarse grid on the data of `bench quality`.
 
 from __future__ import annotations
 
-import math
-from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from node.contexts.columns import Floats, Mask
 from node.contexts.hits import RatedHits, least_relevance
@@ -32,6 +31,7 @@ from storage.sections import text_of
 from storage.text.dates import Period
 from storage.text.passage_pool import PassagePool
 from storage.text.passages import keywords_of
+from storage.text.standing import EXAMINED
 from storage.text.terms import text_terms
 
 PASSAGE_BYTES: Final = 400
@@ -121,28 +121,53 @@ class Values:
         items = self._items
         links = np.zeros(len(items), np.float32)
         gains = np.zeros(len(items), np.float32)
-        notes = [at for at, each in enumerate(items) if each.source == NOTES]
-        ids = [items[at].memory.id for at in notes]
-        terms = [set(text_terms(items[at].memory.content).keys) for at in notes]
-        spreads = Counter(term for each in terms for term in each)
-        squares = {term: math.log(len(notes) / count) ** 2 for term, count in spreads.items()}
-        norms = np.sqrt([sum(map(squares.__getitem__, each)) or 1.0 for each in terms])
-        times = np.array([items[at].memory.stated_ms for at in notes])
+        indexes = [at for at, each in enumerate(items) if each.source == NOTES]
+        notes = [items[at] for at in indexes]
+        index_of = {each.memory.id: at for at, each in enumerate(notes)}
+        if len(notes) < 2:
+            return links, gains
+        shared_words = _SharedWords([each.memory.content for each in notes])
+        times = np.array([each.memory.stated_ms for each in notes])
+        nearness = np.array([each.nearness for each in notes]).clip(min=0)
         for number, seed_id in enumerate(self._found.seeds):
-            if seed_id not in ids:
+            if (seed := index_of.get(seed_id)) is None:
                 continue
-            seed = ids.index(seed_id)
-            shared = np.array([sum(map(squares.__getitem__, x & terms[seed])) for x in terms])
-            nearness = np.array([items[at].nearness[number] for at in notes]).clip(min=0)
-            link = SHARED_WORDS_WEIGHT * shared / (norms * norms[seed]) + NEARNESS_WEIGHT * nearness
+            link = SHARED_WORDS_WEIGHT * shared_words.with_text(seed)
+            link += NEARNESS_WEIGHT * nearness[:, number]
             link *= 1 + SAME_TIME_BONUS * np.exp(-abs(times - times[seed]) / SAME_TIME_MS)
             link = link.clip(max=MAX_LINK)
             link[seed] = 0
-            match = matches.item(notes[seed])
+            match = matches.item(indexes[seed])
             strength = match / (matches.max() or 1.0)
-            links[notes] = np.maximum(links[notes], link * strength)
-            gains[notes] = np.maximum(gains[notes], THREAD_WEIGHT * link * match * strength)
+            links[indexes] = np.maximum(links[indexes], link * strength)
+            gains[indexes] = np.maximum(gains[indexes], THREAD_WEIGHT * link * match * strength)
         return links, gains
+
+
+class _SharedWords:
+    """Compares texts by the terms that they share, each weighted by its rarity among them."""
+
+    def __init__(self, texts: Sequence[str]) -> None:
+        keys = [text_terms(each[:EXAMINED]).keys for each in texts]
+        self._count = len(texts)
+        self._text_of = np.repeat(np.arange(len(texts)), [*map(len, keys)])
+        _, self._term_of, spreads = np.unique(
+            np.frombuffer(b"".join(keys), np.int64), return_inverse=True, return_counts=True
+        )
+        self._squares = np.log(len(texts) / spreads) ** 2
+        self._norms = np.sqrt(self._sums(self._squares)).clip(min=1e-6)
+
+    def _sums(self, of_terms: NDArray[np.floating]) -> NDArray[np.floating]:
+        weights = of_terms[self._term_of]
+        return np.bincount(self._text_of, weights, self._count).astype(np.float64)
+
+    def with_text(self, text: int) -> NDArray[np.floating]:
+        """The cosine of each text to one of them."""
+        own_terms = self._term_of[self._text_of == text]
+        of_text = np.zeros_like(self._squares)
+        of_text[own_terms] = self._squares[own_terms]
+        found: NDArray[np.floating] = self._sums(of_text) / (self._norms * self._norms[text])
+        return found
 
 
 def _body(memory: Resident) -> str:

@@ -43,9 +43,9 @@ class Allowance(NamedTuple):
     """Of each exchange's answer."""
 
 
-FOR_NEW_TASK: Final = Allowance(2.7, 3, 2)
+FOR_NEW_TASK: Final = Allowance(3.0, 3, 2)
 """For a short first prompt. Such a prompt can gain from earlier work several times as often."""
-FOR_OTHER_PROMPTS: Final = Allowance(3.1, 2, 1)
+FOR_OTHER_PROMPTS: Final = Allowance(3.5, 2, 1)
 READ_EXCHANGES: Final = 8
 """The columns tell only whether an exchange has a word, so this many are read to count them."""
 MIN_COSINE: Final = 0.29

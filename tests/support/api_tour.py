@@ -283,6 +283,7 @@ async def _privacy(ask: Tour) -> None:
     hold = await ask("POST /api/holds", scope=scope, ground="gdpr-17-3-e", review_date="2099-01-01")
     await ask("GET /api/holds", limit=1)
     await ask("POST /api/subjects/search", who=["Eve"], limit=1)
+    await ask("POST /api/subjects/search", who=["Eve"])  # the first by id may be any of them
     await ask("POST /api/subjects/report", who=["Eve"])
     await ask("POST /api/subjects/copy", memories=ids, words=["Eve"])
     await ask("GET /api/agents/{name}/report", name="ann")

@@ -308,7 +308,8 @@ class Finder:
         only = self.only_of_shape.get(columns["traits"].item(row) // SHAPE)
         if only is None or not columns["sequences"].item(row):
             return False
-        return only != (part.ids[row].tobytes() if part.records is None else part.records[row].id)
+        own: MemoryId = part.ids[row].tobytes() if part.records is None else part.records[row].id
+        return own != only
 
     async def _read_cold_records(self) -> list[Resident]:
         """Read and check the unread records; returns all that have passed so far."""

@@ -101,7 +101,7 @@ def load(folder: Path) -> dict[str, Knowledge]:
 def store(node: Node, team: Knowledge, *, with_history: bool = True) -> None:
     """Import the documents as a git repository and the records as a file, and write the notes."""
     node.api.post("/api/projects", {"name": PROJECT})
-    names = {IMPORTER, *(each.agent for each in (*team.notes, *team.questions))}
+    names = {IMPORTER, *(x.agent for x in team.notes), *(x.agent for x in team.questions)}
     for name in sorted(names):
         node.api.post("/api/agents", {"name": name, "project": PROJECT, "read_policy": "shared"})
     with tempfile.TemporaryDirectory(prefix="mnb-") as scratch:

@@ -96,7 +96,7 @@ def _best_worth(draft: ContextDraft, found: Found, values: Values) -> float:
     if any(each.has_named_type for each in found.items):
         return FULL_WORTH
     hits = [each for each in draft.hits.values() if is_in_library(each.hit.memory)]
-    relevance = max([values.relevance.max(initial=0.0), *(each.hit.relevance for each in hits)])
+    relevance = max([values.best_relevance, *(each.hit.relevance for each in hits)])
     return worth_of(hits[0].share if hits else 1.0, relevance)
 
 

@@ -75,8 +75,9 @@ class Values:
         cosines = np.array([each.cosine for each in items], np.float32)[of_items]
         words, self.coverage = self._word_scores()
         matches = meaning_and_words(cosines, words)
-        self.relevance = MEANING_SHARE * cosines + (1 - MEANING_SHARE) * self.coverage
-        """How well each passage matches, whatever else was found."""
+        relevance = MEANING_SHARE * cosines + (1 - MEANING_SHARE) * self.coverage
+        self.best_relevance = float(relevance.max(initial=0.0))
+        """How well the best passage matches, on the scale of a hit's relevance."""
         rated = [hits.get(each.memory.id) for each in items]
         shares = np.array([each.share if each else 0.0 for each in rated], np.float32)
         is_best = matches >= self._best_of_item(matches)[of_items]
@@ -87,12 +88,14 @@ class Values:
         is_wanted = np.array([bool(each and each.is_relevant) for each in rated], np.bool_)
         is_wanted |= np.array([each.has_named_type for each in items], np.bool_)
         of_hits = (each.hit.relevance for each in hits.values())
-        least = least_relevance([self.relevance.max(initial=0.0), *of_hits], floor)
-        self.matches_itself: Mask = is_wanted[of_items] | (self.relevance >= least)
+        least = least_relevance([self.best_relevance, *of_hits], floor)
+        self.matches_itself: Mask = is_wanted[of_items] | (relevance >= least)
         is_relevant = self.matches_itself | (links[of_items] >= MIN_LINK)
         brevity = (self.pool.tokens + OVERHEAD_TOKENS) ** -SHORT_FIRST_POWER
         best_match = (matches * brevity).max(initial=0.0) or 1.0
-        self.worth: Floats = (matches + gains[of_items]) * brevity * is_relevant / best_match
+        self.worth: NDArray[np.floating] = (
+            (matches + gains[of_items]) * brevity * is_relevant / best_match
+        )
         """1 for the best match, which a thread may exceed; 0 for a passage that is not relevant."""
 
     def _word_scores(self) -> tuple[Floats, Floats]:

@@ -87,8 +87,9 @@ def _last_sessions(draft: ContextDraft, view: View) -> list[_Session]:
             own_summaries = summaries[summarised == SEQUENCE.of(rows["sources"][turns[0]])]
             after = exchanges.ends.item(exchanges.exchange_of[turns[-1]])
             reaction = np.arange(after, min(after + 1, ends.item(at)))
-            told = map(exchanges.memories, (np.array(turns), reaction))
-            found.append(_Session(*told, scope.memories_at(own_summaries)))
+            told = exchanges.memories(np.array(turns))
+            summary = scope.memories_at(own_summaries)
+            found.append(_Session(told, exchanges.memories(reaction), summary))
     return found
 
 

@@ -25,6 +25,7 @@ from node.contexts.tables import Tables, View
 from node.contexts.tokens import CHARS_PER_TOKEN
 from node.memory.writing.drafts import DEFAULT_TYPE
 from storage.filter_columns import TYPE
+from storage.filters import in_repository
 from storage.kernels.tables import Scope
 from storage.kernels.vectors import Centred, cosines_at
 from storage.kernels.words import word_scores
@@ -104,9 +105,15 @@ async def read_library(tables: Tables, wanted: Reading) -> Found:
     items = [
         Item(record, *values)
         for record, values in zip(records, picked.values, strict=True)
-        if record is not None
+        if record is not None and applies_here(tables, record)
     ]
     return picked.found._replace(items=items)
+
+
+def applies_here(tables: Tables, memory: Resident) -> bool:
+    """The tables also allow the agent's notes from other repositories, for its profile."""
+    repository = tables.filters.repository
+    return repository is None or in_repository(memory, repository)
 
 
 async def _only_hits(tx: Tx) -> list[MemoryId]:

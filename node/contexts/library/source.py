@@ -18,7 +18,7 @@ from node.contexts.columns import places_in
 from node.contexts.draft import Considered, ContextDraft
 from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS, worth_of
 from node.contexts.library.replacements import read_replacements
-from node.contexts.library.rows import Found, Item, Reading, read_library
+from node.contexts.library.rows import Found, Item, Reading, applies_here, read_library
 from node.contexts.library.shelves import NOTES, is_in_library
 from node.contexts.library.values import PASSAGE_BYTES, Values
 from node.contexts.packing import Entry
@@ -52,9 +52,10 @@ async def library_sources(draft: ContextDraft, companions: Companions) -> list[S
     found, replacements = await _read(draft, question)
     if not found.items:
         return []
-    await draft.read_marks([*(each.memory for each in found.items), *replacements.values()])
     floor = draft.entries.context.settings.relevance_floor
     values = Values(found, draft.hits, question.periods, floor)
+    relevant = np.unique(values.pool.texts[values.worth >= MIN_PRIORITY]).tolist()
+    await draft.read_marks([*(found.items[at].memory for at in relevant), *replacements.values()])
     library = Library(draft, found, values, replacements, companions)
     return [library.offers(source) for source in sorted({each.source for each in found.items})]
 
@@ -78,7 +79,11 @@ async def _read(draft: ContextDraft, question: Question) -> tuple[Found, Replace
     if replaced:
         entries = draft.entries
         replacements = await entries.context.db.read(read_replacements, entries, replaced)
-    lacking = replaced - {key for key, each in replacements.items() if not has_secret(each.content)}
+    lacking = replaced - {
+        key
+        for key, each in replacements.items()
+        if applies_here(draft.tables, each) and not has_secret(each.content)
+    }
     items = {each.memory.id: each for each in present.items if each.source != NOTES}
     for each in every.items:
         if each.memory.id not in lacking:

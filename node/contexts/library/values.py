@@ -101,7 +101,7 @@ class Values:
     def _word_scores(self) -> tuple[Floats, Floats]:
         """The BM25 score of each passage by the best one, and its share of the question's words."""
         pool = self.pool
-        titles = PassagePool([*map(_title, self._items)], self._forms)
+        titles = PassagePool([*map(_title, self._items, self.bodies)], self._forms)
         counts = pool.keyword_counts() + titles.counts_by_text()[pool.texts]
         rarities = np.array(self._found.rarities)
         scores = pool.scores(counts, rarities)
@@ -177,11 +177,11 @@ def _body(memory: Resident) -> str:
     return text_of(memory.content, (memory.details or NO_DETAILS).metadata)
 
 
-def _title(item: Item) -> str:
+def _title(item: Item, body: str) -> str:
     """What stands above a text in a context, and says what it is."""
     memory = item.memory
     details = memory.details or NO_DETAILS
-    headings = memory.content.removesuffix(_body(memory))
+    headings = memory.content.removesuffix(body)
     kind = memory.type if item.has_named_type else None
     names = (file_of(details.sequence, details.source_id), kind, details.who, headings)
     return " ".join(filter(None, names))

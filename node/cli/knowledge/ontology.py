@@ -389,11 +389,7 @@ def extract(
         raise click.UsageError("--model and --lines cannot be combined")
     for path in (source, source.removeprefix("artifact:"), source.removeprefix("source:")):
         if Path(path).is_file():
-            origin = Origin.of(Path(path))
-            for name in (label(origin.path), origin.earlier.sequence(), origin.sequence()):
-                source = name  # releases have named a file's memories in three ways
-                if node.call(Api.list, agent_id=agent, sequence=name, limit=1)["memories"]:
-                    break
+            source = _sequence_of(node, Path(path), agent)
             break
     body = {"source": source, "propose": propose or None, "limit": limit, "agent_id": agent}
     answer = _ask(node, Api.extract_facts, body, use_model)
@@ -485,3 +481,13 @@ def contradictions(answer: Answer) -> None:
 
 
 COMMANDS = (ontology,)
+
+
+def _sequence_of(node: Node, file: Path, agent: str | None) -> str:
+    """The sequence of an imported file, which releases have named in three ways."""
+    origin = Origin.of(file)
+    for name in (origin.sequence(), origin.earlier.sequence(), label(origin.path)):
+        found = node.call(Api.list, agent_id=agent, sequence=name, limit=1)["memories"]
+        if found and found[0]["sequence"] == name:  # a list also takes the name of another file
+            return name
+    return origin.sequence()

@@ -480,9 +480,6 @@ def contradictions(answer: Answer) -> None:
     )
 
 
-COMMANDS = (ontology,)
-
-
 def _sequence_of(node: Node, file: Path, agent: str | None) -> str:
     """The sequence of an imported file, which releases have named in three ways."""
     origin = Origin.of(file)
@@ -491,3 +488,6 @@ def _sequence_of(node: Node, file: Path, agent: str | None) -> str:
         if found and found[0]["sequence"] == name:  # a list also takes the name of another file
             return name
     return origin.sequence()
+
+
+COMMANDS = (ontology,)

@@ -63,7 +63,7 @@ ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC LIMIT :limit;
 
 -- name: newest_of_colleagues
 -- What others have noted among the newest memories of the viewer's project, or of no project. Turns,
--- items, documents and records are no notes; see node/contexts/library/shelves.py.
+-- items, documents and records are no notes. A record has a type, and a source id or a thread.
 SELECT m.id, m.hlc, e.vector FROM (
     (SELECT id, created_at, first_hlc FROM memories WHERE project_id = :project::bytea
      ORDER BY created_at DESC, first_hlc DESC LIMIT :searched)
@@ -75,8 +75,8 @@ SELECT m.id, m.hlc, e.vector FROM (
 CROSS JOIN LATERAL (
     SELECT m.id, m.hlc FROM live_rows m
     WHERE m.id = newest.id AND m.agent_id <> :viewer::bytea AND m.kind = 'cell' AND m.user_id IS NULL
-      AND coalesce(m.source_type, '') NOT IN ('turn', 'session-summary', 'store-item')
-      AND (m.source_id IS NULL OR m.source_type NOT IN ('file', 'commit'))
+      AND coalesce(m.source_type, '') NOT IN ('turn', 'session-summary', 'store-item', 'file', 'commit')
+      AND (m.source_id IS NULL OR m.source_type IS NOT NULL OR m.type = 'fact')
       AND (m.who IS NULL OR m.position IS NULL) AND {filters}
       AND memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
                          :with_superseded)

@@ -519,7 +519,7 @@ class Call(msgspec.Struct, frozen=True):
         if agent_id is None and reader.project_id and not self._is_colleague(local, reader):
             agent_id = self.remote_agent(name, reader.project_id)
         if local is not None and agent_id in (None, local.id):
-            self._authorize_filter(AccessTarget(local.id, local.project_id), reader)
+            authorize(self.credential, self.operation, AccessTarget(local.id, local.project_id))
             return local.id
         agent_id = agent_id or self.remote_agent(name)
         if agent_id is None:
@@ -530,14 +530,8 @@ class Call(msgspec.Struct, frozen=True):
         projects = self.services.access.current.projects.values()
         # `cards` has the signed public key of each agent of a project.
         joined = next((each.project_id for each in projects if agent_id in each.cards), None)
-        self._authorize_filter(AccessTarget(agent_id, joined), reader)
+        authorize(self.credential, self.operation, AccessTarget(agent_id, joined))
         return agent_id
-
-    def _authorize_filter(self, author: AccessTarget, reader: AgentProfile) -> None:
-        """An agent may name its colleagues, since a filter only narrows what it reads anyway."""
-        is_colleague = author.project is not None and author.project == reader.project_id
-        if not is_colleague or self.credential.user_id is not None:
-            authorize(self.credential, self.operation, author)
 
     def _is_colleague(self, agent: AgentProfile | None, reader: AgentProfile) -> bool:
         """Whether an agent is in the reader's project, or has been."""

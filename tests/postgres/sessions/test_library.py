@@ -185,22 +185,6 @@ async def test_a_context_says_how_much_more_there_is_and_why(team):
     assert "left_out" not in whole
 
 
-async def test_an_agents_token_may_name_only_colleagues_in_a_filter(team):
-    await team.world.agent("stranger")
-    for agent in ("librarian", "oncall"):
-        await store(team, agent, {"content": f"The {agent} has the key of the gate."})
-    token = team.token("readonly", {"agent": "triage"})
-
-    async def recall(**filters):
-        body = {"query": "gate", "filters": filters}
-        return await team.post("/api/memory/recall", body, token=token)
-
-    for filters in ({"agent": ["oncall"]}, {"not_agent": ["librarian"]}):
-        assert [each["agent"] for each in (await recall(**filters)).json()["results"]] == ["oncall"]
-    for name in ("stranger", "nobody"):
-        assert (await recall(agent=[name])).status_code == 403
-
-
 async def test_a_secret_comes_only_for_a_prompt_that_asks_for_it(team):
     notes = (
         "Booked Hotel Zuiderzee in Rotterdam for the offsite on 3 March",

@@ -79,13 +79,15 @@ async def test_a_user_is_found_read_exported_and_erased(served: Edge, tmp_path: 
         page.keyboard.press("Enter")
         expect(page.locator(".context")).to_contain_text(ALLERGY)
         expect(page.locator(".context")).to_contain_text("opens at nine")
-        reasons = page.get_by_role("table", name="Where it comes from")
+        reasons = page.get_by_role("region", name="Where it comes from")
         expect(reasons.get_by_role("row", name=ALLERGY)).to_contain_text("part of the profile")
         expect(reasons.get_by_role("row", name="opens at nine")).to_contain_text(
             "matches the prompt"
         )
-        others = page.get_by_role("table", name="The best of the others")
-        expect(others.get_by_role("row", name="Noted")).to_contain_text("small talk")
+        page.get_by_label("Budget in tokens").fill("50")
+        page.keyboard.press("Enter")
+        others = page.get_by_role("region", name="The best of the others")
+        expect(others.get_by_role("row", name="opens at nine")).to_contain_text("did not fit")
 
         follow("This user", "Memories")
         search("Speaker", "assistant", ["Noted"])

@@ -53,6 +53,11 @@ def without_context(text: str) -> str:
     return re.sub(_BLOCK, "", text)
 
 
+def contexts_in(text: str) -> list[str]:
+    """The contexts that were injected into a text."""
+    return re.findall(_BLOCK, text) if TAG in text else []
+
+
 def without_private(text: str) -> str:
     """The text without what `<private>` hides."""
     return replaced(text, private_spans(text), "")

@@ -35,8 +35,7 @@ _REPLY = (
 _FORGET = r"forg[eo]t|verg[ei]ss|oubli|olvid|dimentic|esque[cç]|забу|забы|忘"
 _REMOVE = r"delet|remov|eras|lösch|supprim|borr|elimin|удал|删|削除"
 _OF_MEMORY = rf"\byour memory|\bmemories|(?:{_REMOVE}|drop).{{0,30}}\b(?:note|memory|fact)s?\b"
-REMOVAL = f"{_FORGET}|{_REMOVE}"
-"""A word for forgetting or deleting."""
+_REMOVAL = f"{_FORGET}|{_REMOVE}"
 
 _SENTENCE_START = r"(?:^|[.!?,;:¿¡\n] *)"
 _LEAD_IN = (
@@ -82,6 +81,11 @@ def speaks_of_forgetting(text: str) -> bool:
     return re.search(f"{_FORGET}|{_OF_MEMORY}", text.lower()) is not None
 
 
+def speaks_of_removal(text: str) -> bool:
+    """Whether a text has a word for forgetting or deleting."""
+    return re.search(_REMOVAL, text.lower()) is not None
+
+
 def asks_to_forget(text: str) -> bool:
     """Whether a person's message is such a request, whatever the assistant then does."""
     return re.search(REQUEST, text.lower()) is not None
@@ -92,7 +96,7 @@ def asks_for_consent(answer: str, *, was_asked_to_forget: bool) -> bool:
     end = answer[-300:].lower()
     if not any(mark in end for mark in ("?", "？", "confirm")):
         return False
-    return was_asked_to_forget or re.search(REMOVAL, end) is not None
+    return was_asked_to_forget or speaks_of_removal(end)
 
 
 def is_consent(prompt: str, *, was_asked_to_forget: bool) -> bool:

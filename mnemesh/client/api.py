@@ -22,6 +22,7 @@ from mnemesh.client.exceptions import (
 )
 from mnemesh.client.imported_files import ImportedFiles
 from mnemesh.client.projects import Project
+from mnemesh.client.prompts import with_context
 from mnemesh.client.recall_filters import filters
 from mnemesh.client.results import (
     Answer,
@@ -87,5 +88,6 @@ __all__ = [
     "filters",
     "item_draft",
     "open_client",
+    "with_context",
     "without_user",
 ]

@@ -15,6 +15,7 @@ from enum import Enum
 from itertools import groupby
 from typing import Any, Final, NamedTuple, TypeGuard
 
+from mnemesh.reasoning import may_have_reasoning, without_reasoning
 from mnemesh.scrub import may_have_embedded, without_embedded
 
 TOOL: Final = "tool"
@@ -29,6 +30,9 @@ MAX_OUTPUT_BYTES: Final = 256 << 10
 SHORTENED_BYTES: Final = 32 << 10
 """What is kept of a text beyond those limits."""
 SHORTENED: Final = "\n[shortened by mnemesh]"
+MAX_HISTORY_TEXTS: Final = 2_000
+MAX_HISTORY_CHARS: Final = 500_000
+"""The limits of a context's `history`."""
 
 _MAX_BYTES_PER_CHAR: Final = 4
 _PLAIN_FIELDS: Final = frozenset(("role", "content", "name", "created_at"))
@@ -76,10 +80,6 @@ _MEDIA_FIELDS: Final = (
     *("file", "file_id", "file_data", "file_url"),
 )
 _UNSTORABLE: Final = re.compile("[\x00\ud800-\udfff]")
-_CODE_OR_THOUGHT: Final = re.compile(
-    r"```.*?(?:```|\Z)|`[^`\n]*`|<(?P<tag>think|thinking)>.*?(?:(?P<end></(?P=tag)>\s*)|\Z)",
-    re.DOTALL,
-)
 
 
 class Part(NamedTuple):
@@ -101,7 +101,7 @@ def is_plain(given: object) -> TypeGuard[dict[str, Any]]:
     text = given.get("content")
     if type(role) is not str or role not in _USUAL_ROLES or type(text) is not str:
         return False
-    if _may_have_thoughts(text) or may_have_embedded(text):
+    if may_have_reasoning(text) or may_have_embedded(text):
         return False
     return bool(text.strip()) and _is_storable(text)
 
@@ -126,7 +126,7 @@ def plain_messages(given: object) -> list[dict[str, Any]]:
     for speaker, run in groupby(parts or [Part(None, "")], key=lambda part: part.speaker):
         text = "\n\n".join(without_embedded(part.text) for part in run)
         if speaker is None and role in _ASSISTANTS:
-            text = _without_thoughts(text)
+            text = without_reasoning(text)
         found.append(
             {
                 "role": speaker or role,
@@ -146,6 +146,17 @@ def prompt_text(content: object) -> str:
     messages = plain_messages({"role": "user", "content": content})
     own = [each for each in messages if each["role"] == "user"]
     return shortened("\n\n".join(each["content"] for each in own or messages), "user")
+
+
+def latest_texts(history: Sequence[str]) -> list[str]:
+    """The newest texts of a conversation that fit into a context's `history`."""
+    kept = []
+    chars_left = MAX_HISTORY_CHARS
+    for text in reversed(history[-MAX_HISTORY_TEXTS:]):
+        if len(text) <= chars_left:
+            kept.append(text if _is_storable(text) else _UNSTORABLE.sub("\ufffd", text))
+            chars_left -= len(text)
+    return kept[::-1]
 
 
 def shortened(text: str, role: str, max_bytes: int = MAX_TEXT_BYTES) -> str:
@@ -345,26 +356,6 @@ def _is_part(value: object) -> bool:
     is_result = kind.startswith("tool-") or any(name in value for name in _WRAPPED_OUTPUTS)
     is_fetched = kind == "web_fetch_result"
     return has_text or has_media or is_result or is_fetched or {"stdout", "outcome"} <= value.keys()
-
-
-def _may_have_thoughts(text: str) -> bool:
-    return "<" in text and "think" in text  # a single character is ten times faster to rule out
-
-
-def _without_thoughts(text: str) -> str:
-    """An answer without the reasoning that some models put into it. Quoted tags stay."""
-    if not _may_have_thoughts(text):
-        return text
-    # Some chat templates put the opening tag into the prompt.
-    before, tag, after = text.partition("\n</think>\n")
-    if tag and "<think>" not in before and before.count("```") % 2 == 0:
-        text = after.lstrip()
-
-    def kept(match: re.Match[str]) -> str:
-        is_thought = match["tag"] and (match["end"] or not text[: match.start()].strip())
-        return "" if is_thought else match[0]
-
-    return _CODE_OR_THOUGHT.sub(kept, text)
 
 
 def _moment(given: Any) -> Any:

@@ -26,7 +26,7 @@ from mnemesh.client.arguments import (
     query_text,
     time_text,
 )
-from mnemesh.client.chat import shortened
+from mnemesh.client.chat import latest_texts, shortened
 from mnemesh.client.recall_filters import FiltersLike, as_filters
 from mnemesh.client.values import ChatMessage
 from mnemesh.generated.operations import Api
@@ -56,6 +56,7 @@ class SessionCalls(ABC):
         include_general: bool = True,
         filters: FiltersLike | None = None,
         as_of: Moment | None = None,
+        history: Iterable[str] = (),
         exclude: Iterable[str] = (),
         with_ids: bool = False,
         explain: bool = False,
@@ -66,6 +67,7 @@ class SessionCalls(ABC):
         `session`: the session in which the context is recorded. Without `own_turns` its turns are
         left out, for a prompt that contains them anyway; the profile still quotes them.
         `sections`: only these parts.
+        `history`: the texts that the model gets anyway, which the context then does not repeat.
         `exclude`: the `key` of each part that the model still has from an earlier context.
         `with_ids`: each entry of the text begins with its memory's id, for corrections.
         `explain`: each part has a `reason`, and `left_out` has the best of the other memories.
@@ -83,6 +85,7 @@ class SessionCalls(ABC):
             include_general=None if include_general else False,
             filters=as_filters(filters),
             as_of=moment_text(as_of, "as_of"),
+            history=latest_texts(as_tuple(history, "history")) or None,
             exclude=[*as_tuple(exclude, "exclude")] or None,
             with_ids=with_ids or None,
             explain=explain or None,

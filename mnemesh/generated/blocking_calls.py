@@ -721,6 +721,7 @@ class BlockingCalls(ABC):
         include_general: bool = True,
         filters: FiltersLike | None = None,
         as_of: Moment | None = None,
+        history: Iterable[str] = (),
         exclude: Iterable[str] = (),
         with_ids: bool = False,
         explain: bool = False,
@@ -731,6 +732,7 @@ class BlockingCalls(ABC):
         `session`: the session in which the context is recorded. Without `own_turns` its turns are
         left out, for a prompt that contains them anyway; the profile still quotes them.
         `sections`: only these parts.
+        `history`: the texts that the model gets anyway, which the context then does not repeat.
         `exclude`: the `key` of each part that the model still has from an earlier context.
         `with_ids`: each entry of the text begins with its memory's id, for corrections.
         `explain`: each part has a `reason`, and `left_out` has the best of the other memories.
@@ -749,6 +751,7 @@ class BlockingCalls(ABC):
                 include_general=include_general,
                 filters=filters,
                 as_of=as_of,
+                history=history,
                 exclude=exclude,
                 with_ids=with_ids,
                 explain=explain,

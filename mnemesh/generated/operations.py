@@ -959,6 +959,7 @@ class Operations:
         repository: str | None = None,
         include_unassigned: bool | None = None,
         exclude: Sequence[str] | None = None,
+        history: Sequence[str] | None = None,
         with_ids: bool | None = None,
         short_ids: bool | None = None,
         explain: bool | None = None,
@@ -970,17 +971,18 @@ class Operations:
 
         `query` may also be the content parts of that message. With `session` the context is
         recorded in that session. `own_turns: false` leaves out its turns since its last summary,
-        which the model already has; without `repository`, the profile still quotes them. `sections`
-        selects parts of the context. `exclude` has the keys of parts that the model still has from
-        earlier contexts; their room is not filled again. With `repository`, conversations from
-        other repositories contribute only what the user said about themselves. With
-        `include_unassigned`, teams' conversations that belong to no repository count too.
-        `with_ids` begins each entry of the text with the id of its memory, within the budget;
-        `short_ids` shortens those of the memories on this node to 8 digits, which MCP's tools
-        accept. `explain` gives each part a `reason`, and lists the best memories that were
-        `left_out`. `hidden` is for the hooks: the fingerprints of text that they have scrubbed from
-        the prompts. `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms` are as for a
-        recall; dates are in the zone of `now`, or else in UTC.
+        which the model already has; without `repository`, the profile still quotes them. `history`
+        has the texts that the model gets anyway, which the context then does not repeat; the node
+        stores none of them. `exclude` names such parts by their keys, or memories by their ids. The
+        room of those, and of earlier contexts in `history`, is not filled again. `sections` selects
+        parts of the context. With `repository`, conversations from other repositories contribute
+        only what the user said about themselves. With `include_unassigned`, teams' conversations
+        that belong to no repository count too. `with_ids` begins each entry of the text with the id
+        of its memory, within the budget; `short_ids` shortens those of the memories on this node to
+        8 digits, which MCP's tools accept. `explain` gives each part a `reason`, and lists the best
+        memories that were `left_out`. `hidden` is for the hooks: the fingerprints of text that they
+        have scrubbed from the prompts. `filters`, `as_of`, `reach`, `now`, `folder` and
+        `deadline_ms` are as for a recall; dates are in the zone of `now`, or else in UTC.
 
         Defaults: `max_tokens=1000`, `include_general=True`, `own_turns=True`.
         HTTP: `POST /api/context`. Access: recall.
@@ -1006,6 +1008,7 @@ class Operations:
                 "repository": repository,
                 "include_unassigned": include_unassigned,
                 "exclude": exclude,
+                "history": history,
                 "with_ids": with_ids,
                 "short_ids": short_ids,
                 "explain": explain,
@@ -2088,6 +2091,31 @@ class Operations:
                 "all_users": all_users,
                 "reason": reason,
             },
+            is_read=False,
+        )
+
+    @api_method
+    def forget_exchanges(
+        self,
+        ids: Sequence[str],
+        *,
+        consent_in: str | None = None,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+    ) -> types.ForgottenExchanges:
+        """Forget a user's memories, each message with its repetitions and their replies.
+
+        The `ids` of a user's memories, as a model has named them.
+
+        `consent_in` names the session in which the user may just have agreed. Its last exchange
+        goes too, if the assistant has asked there whether to forget.
+
+        HTTP: `POST /api/sessions/forget-exchanges`. Access: forget.
+        """
+        return self._invoke(
+            "forget_exchanges",
+            mnemesh.types.ForgottenExchanges,
+            {"ids": ids, "consent_in": consent_in, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 

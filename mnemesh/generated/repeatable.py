@@ -35,6 +35,7 @@ WRITES: Final = {
     "erase_agent": "/api/erasures/agent",
     "erase_selection": "/api/erasures/selection",
     "forget": "/api/memory/forget",
+    "forget_exchanges": "/api/sessions/forget-exchanges",
     "import_memories": "/api/memory/import",
     "modify": "/api/memory/modify",
     "place_imported": "/api/memory/import/place",

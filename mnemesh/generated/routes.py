@@ -78,6 +78,7 @@ ROUTES: Final = {
     "find_speakers": ("GET", "/api/speakers"),
     "find_users": ("POST", "/api/users/find"),
     "forget": ("POST", "/api/memory/forget"),
+    "forget_exchanges": ("POST", "/api/sessions/forget-exchanges"),
     "forget_session": ("POST", "/api/sessions/forget"),
     "forget_user_graph": ("POST", "/api/users/forget-graph"),
     "get": ("GET", "/api/memory/{id}"),

@@ -1257,6 +1257,14 @@ class FocalEntity(Record, frozen=True, kw_only=True):
     source: str
 
 
+class ForgottenExchanges(Record, frozen=True, kw_only=True):
+    """A legal hold keeps those `held`. The `unknown` ids name no memory of this agent and user."""
+
+    forgotten: list[str]
+    held: list[str]
+    unknown: list[str]
+
+
 class ForgottenGraph(Record, frozen=True, kw_only=True):
     """The number of entities that were removed."""
 

@@ -60,11 +60,12 @@ async def _saying_what_is_left(draft: ContextDraft, *, keeps_room: bool) -> Asyn
     if keeps_room and draft.has_search and packing.room >= MIN_ROOM_FOR_MORE:
         packing.end_with(MORE.format(MAX_COUNTED))
     yield
-    draft.omitted = {each for each in draft.omitted if each not in packing}
+    draft.omitted = {each for each in draft.omitted - packing.known if each not in packing}
     count = min(len(draft.omitted), MAX_COUNTED)
     packing.end_with(MORE.format(count) if count and draft.has_search else "")
-    # Excluded entries are removed only now, so that no weaker entry has taken their room.
-    draft.excluded.update(packing.remove(draft.wanted.exclude))
+    # What earlier contexts had is removed only now, so that no weaker entry has taken its room.
+    if draft.wanted.exclude or draft.wanted.history:
+        packing.keep_only(draft.unseen(packing.entries))
 
 
 async def _fill_for_start(draft: ContextDraft) -> None:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from node.contexts.entries import Entries
 from node.contexts.hits import RatedHits, rated_hits
+from node.contexts.known_texts import KnownTexts
 from node.contexts.packing import Entry, Packing
 from node.contexts.request import Background, ContextRequest
 from node.contexts.standing import Profile, named_constraints
@@ -71,16 +72,19 @@ class ContextDraft:
         self.tables = Tables(context, viewer, wanted.filters, queries, given)
         knows_date = wanted.adds_up and bool(wanted.exclude)  # from an earlier context
         shown_id = _id_form(wanted, recalls, remote_turns) if wanted.with_ids else None
+        new_among = KnownTexts.of_messages(wanted.history).lacks if wanted.history else None
         self.packing = Packing(
-            wanted.max_tokens, wanted.now, with_date=not knows_date, shown_id=shown_id
+            wanted.max_tokens,
+            wanted.now,
+            with_date=not knows_date,
+            shown_id=shown_id,
+            new_among=new_among,
         )
         self.profile: Profile = {}
         self.omitted: set[MemoryId] = set()
         """The constraints, entries of the profile and hits that did not fit."""
         self.repeated: set[MemoryId] = set()
         """What was dropped because another entry says the same."""
-        self.excluded: set[MemoryId] = set()
-        """What was dropped because the model still has it."""
         self.of_library: dict[MemoryId, Considered] = {}
         self.degraded: list[str] = []
 
@@ -131,4 +135,9 @@ class ContextDraft:
 
     def unseen(self, entries: Iterable[Entry]) -> list[Entry]:
         """Those entries that the model does not have from an earlier context."""
-        return [each for each in entries if not each.is_among(self.wanted.exclude)]
+        others = [each for each in entries if not each.is_among(self.wanted.exclude)]
+        return self._earlier_contexts.lacks(others)
+
+    @cached_property
+    def _earlier_contexts(self) -> KnownTexts:
+        return KnownTexts.of_contexts(self.wanted.history)

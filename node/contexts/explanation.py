@@ -71,7 +71,7 @@ def _why_left_out(draft: ContextDraft, memory: Resident) -> WhyLeftOut:
     if has_secret(memory.content[:EXAMINED]):
         return "secret"
     whole = draft.entries.of("memories", memory)
-    if memory.id in draft.excluded or whole.is_among(draft.wanted.exclude):
+    if memory.id in draft.packing.known or whole.is_among(draft.wanted.exclude):
         return "excluded"
     texts = (each.memory.content for each in draft.packing.entries if each.memory)
     if memory.id in draft.repeated or memory.content in texts:

@@ -25,7 +25,7 @@ import msgspec
 from mnemesh.scrub import TAG
 from node.contexts.tokens import CHARS_PER_TOKEN, count_tokens
 from node.search.verdicts import Ending
-from storage.model import EPOCH, MemoryId, Resident, from_ms
+from storage.model import EPOCH, MemoryId, Resident, from_ms, id_text
 from storage.text.quotes import GAP
 
 Section: TypeAlias = Literal["constraints", "profile", "memories", "summary", "recent"]
@@ -115,8 +115,18 @@ class Entry(msgspec.Struct, frozen=True, eq=False, dict=True):
         return self._key(None)
 
     def is_among(self, keys: Collection[str]) -> bool:
-        """Whether these keys have the entry, or the whole text that it quotes."""
-        return bool(keys) and (self.key in keys or self.whole_key in keys)
+        """Whether these keys and ids have the entry, or the whole text that it quotes."""
+        if not keys:
+            return False
+        is_plain_text = self.memory is not None and not self.is_marked
+        if is_plain_text and id_text(self.ids[0]) in keys:
+            return True
+        return self.key in keys or self.whole_key in keys
+
+    @property
+    def is_marked(self) -> bool:
+        """Whether it says more than its text does: that it is outdated or contested."""
+        return bool(self.shown_endings or self.conflicts_with or self.superseded_at)
 
     def _key(self, excerpt: str | None) -> str:
         version = f"{excerpt}:{self.memory.version if self.memory else self.at}".encode()
@@ -229,8 +239,15 @@ class Packing:
         *,
         with_date: bool = True,
         shown_id: Callable[[MemoryId], str] | None = None,
+        new_among: Callable[[Sequence[Entry]], Sequence[Entry]] | None = None,
     ) -> None:
-        """Dates are in the time zone of `now`. With `shown_id`, each entry starts with its id."""
+        """Dates are in the time zone of `now`. With `shown_id`, each entry starts with its id.
+
+        `new_among` picks the entries that the model does not have as messages.
+        """
+        self.known: set[MemoryId] = set()
+        """The memories that were left out because the model has them."""
+        self._new_among = new_among
         self.max_tokens = max_tokens
         self.max_chars: int | None = None
         """A further limit on `text`. It is slow to check, and meant for a few entries."""
@@ -307,6 +324,10 @@ class Packing:
         An entry takes the place of a shorter quotation from the same memory.
         """
         limit = self.max_tokens if limit is None else min(limit, self.max_tokens)
+        if self._new_among is not None:
+            offered = [*entries]
+            entries = self._new_among(offered)
+            self.known.update(each.ids[0] for each in offered if each not in entries)
         replaced: list[tuple[bytes, _Line | None]] = []
         for entry in entries:
             slot = b"summary of " + entry.ids[0] if entry.memory is None else entry.memory.id
@@ -361,14 +382,19 @@ class Packing:
         first_day = str(conversation.start.astimezone(self._zone).date())
         return _Group(first_day, conversation, f"{day}{name}:", DATE_TOKENS + count_tokens(name))
 
-    def remove(self, keys: Collection[str]) -> list[bytes]:
-        """Take out the entries with these keys, and quotations from those; returns their ids."""
-        if not keys:
-            return []
-        slots = [slot for slot, line in self._lines.items() if line.entry.is_among(keys)]
-        for slot in slots:
-            self._set_line(slot, None)
-        return slots
+    def keep_only(self, entries: Iterable[Entry]) -> None:
+        """Take out all other entries, since the model has them."""
+        kept = set(entries)
+        for slot, line in [*self._lines.items()]:
+            if line.entry not in kept:
+                self._set_line(slot, None)
+                self.known.add(slot)
+
+    def remove(self, keys: Collection[str]) -> None:
+        """Take out the entries with these keys, and quotations from those."""
+        for slot, line in [*self._lines.items()]:
+            if line.entry.is_among(keys):
+                self._set_line(slot, None)
 
     def _set_line(self, slot: bytes, line: _Line | None) -> None:
         if (old := self._lines.pop(slot, None)) is not None:

@@ -41,7 +41,9 @@ class ContextRequest(msgspec.Struct, frozen=True):
     may_follow_up: bool = False
     """Whether the subject of the prompt may be in the turns before it."""
     exclude: Collection[str] = frozenset()
-    """The keys of the entries that the model still has."""
+    """The keys of the entries, and the ids of the memories, that the model still has."""
+    history: Sequence[str] = ()
+    """The texts that the model gets beside the context."""
     with_ids: bool = False
     short_ids: bool = False
     session: str | None = None

@@ -25,7 +25,7 @@ WITHHELD: Final = "withheld"
 
 Batch: TypeAlias = list[ImportItem | ImportFault]
 _HIDDEN: Final = "not shared: it resembles a memory that was made private or archived"
-_SCRUBBED: Final = "removed: credentials or private text"
+_SCRUBBED: Final = "removed: credentials, private text or a model's reasoning"
 _WITHHELD: Final = "left out: it resembles a restricted, forgotten or erased memory; see --restore"
 
 

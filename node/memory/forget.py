@@ -66,6 +66,23 @@ async def forget(
     return await _forget_ids(context, agent, sorted(set(ids)), actor, reason, replaced)
 
 
+async def forget_found(
+    context: WriteContext,
+    agent: AgentProfile,
+    find: Callable[[Tx], Awaitable[Sequence[MemoryId]]],
+    *,
+    actor: str,
+) -> ForgetResult:
+    """`forget` the agent's memories among those that `find` names, in the same transaction."""
+
+    async def work(tx: Tx) -> ForgetResult:
+        await _lock_derived(tx, context, agent)
+        rows = await removable(tx, sorted({*await find(tx)}), agent.owns)
+        return await _forget_rows(tx, context, agent, rows, actor) if rows else ForgetResult()
+
+    return await context.publisher.commit(work)
+
+
 async def soft_delete(
     context: WriteContext,
     agent: AgentProfile,
@@ -305,30 +322,42 @@ async def _forget_ids(
         absent = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
         await _check_forgotten(tx, context, agent, absent)
         tx.changes.purge(absent)  # the commit that forgot them may have been in doubt
-        reach = await _reach(tx, context, agent, rows)
-        rows, derived = reach.rows, reach.derived
-        if replaced is not None:
-            replaced.update(reach.replaced)
-        shared = [
-            row.id for row in rows + derived if row.announced_at is not None and row.project_id
-        ]
-        tx.changes.whereabouts = await repair.whereabouts(tx, shared, context.embedder.model_id)
-        marks = await marks_to_keep(tx, context, rows)
-        done = await tombstone.forget(
-            tx,
-            context.node,
-            context.access.current,
-            rows,
-            actor=actor,
-            reason=reason,
-            purging=context.derivations.purging,
-        )
-        tx.changes.tombstones = {**done.tombstones}
-        for memory_id, its_marks in marks.items():
-            await imported.set_marks(tx, memory_id, its_marks)
+        done = await _forget_rows(tx, context, agent, rows, actor, reason, replaced)
         return replace(done, already=tuple(sorted({*done.already, *absent})))
 
     return await context.publisher.commit(work)
+
+
+async def _forget_rows(
+    tx: Tx,
+    context: WriteContext,
+    agent: AgentProfile,
+    rows: list[Memory],
+    actor: str,
+    reason: str | None = None,
+    replaced: set[MemoryId] | None = None,
+) -> ForgetResult:
+    """Forget locked rows with all else that is in their `Reach`."""
+    reach = await _reach(tx, context, agent, rows)
+    rows, derived = reach.rows, reach.derived
+    if replaced is not None:
+        replaced.update(reach.replaced)
+    shared = [row.id for row in rows + derived if row.announced_at is not None and row.project_id]
+    tx.changes.whereabouts = await repair.whereabouts(tx, shared, context.embedder.model_id)
+    marks = await marks_to_keep(tx, context, rows)
+    done = await tombstone.forget(
+        tx,
+        context.node,
+        context.access.current,
+        rows,
+        actor=actor,
+        reason=reason,
+        purging=context.derivations.purging,
+    )
+    tx.changes.tombstones = {**done.tombstones}
+    for memory_id, its_marks in marks.items():
+        await imported.set_marks(tx, memory_id, its_marks)
+    return done
 
 
 async def _soft_delete_ids(

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from mnemesh.adapters.common import log, query_of, session_key, warn
-from mnemesh.adapters.hosts.repeats import keys_of_known_parts
 from mnemesh.adapters.hosts.settings import Settings
 from mnemesh.adapters.outages import OutageGuard
 from mnemesh.adapters.writes import Owner, exchange_fields, new_write
 from mnemesh.client import BlockingClient, ClientError, Refused, Remembered, SpoolFull
 from mnemesh.client.conversations import without_user
+
+if TYPE_CHECKING:
+    from mnemesh.types import ContextPart
 
 T = TypeVar("T")
 
@@ -25,8 +27,11 @@ NO_AGENT: Final = (
 
 class PromptContext(NamedTuple):
     text: str = ""
-    keys: Sequence[str] = ()
-    """Those of its parts, including the ones that it leaves out because the model has them."""
+    parts: Sequence[ContextPart] = ()
+
+    @property
+    def keys(self) -> list[str]:
+        return [each.key for each in self.parts if each.key]
 
 
 class HostMemory:
@@ -77,7 +82,7 @@ class HostMemory:
         prompt: str,
         *,
         history: Sequence[str],
-        own_turns: bool,
+        own_turns: bool = True,
         given: Collection[str] = (),
     ) -> PromptContext:
         """The context for a prompt, without what the model has already.
@@ -86,20 +91,15 @@ class HostMemory:
         """
 
         def read(user: BlockingClient) -> PromptContext:
-            ask = partial(
-                user.context,
+            found = user.context(
                 query_of(prompt),
                 self.max_tokens,
                 session=session_key(session),
                 own_turns=own_turns,
+                history=history,
+                exclude=given,
             )
-            found = ask()
-            known = keys_of_known_parts(found.parts, history, given)
-            if len(known) == len(found.parts):
-                return PromptContext("", known)
-            if known:
-                found = ask(exclude=known)
-            return PromptContext(found.text, [*known, *(x.key for x in found.parts if x.key)])
+            return PromptContext(found.text, found.parts)
 
         try:
             return self.call(user_id, read)

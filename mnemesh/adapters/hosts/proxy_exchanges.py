@@ -1,84 +1,72 @@
 """What the callback for LiteLLM keeps between its calls.
 
-No erasure reaches a proxy's RAM. So the only text here is a message that waits for its answer.
+No erasure reaches a proxy's RAM. So it keeps a text only while LiteLLM works on that request.
 """
 
 from __future__ import annotations
 
-import asyncio
-from contextvars import Context
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from hashlib import sha256
-from typing import Final, NamedTuple, TypeAlias
+from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
-MAX_OPEN_EXCHANGES: Final = 10_000
-MAX_CHAINS: Final = 2_000
-MAX_CHAIN_EXCHANGES: Final = 20
+T = TypeVar("T")
 
 Chain: TypeAlias = tuple[list[str], ...]
 """For each exchange that a provider keeps, the keys of its context's parts and its turns' ids.
 
 A chain shares these lists with the next one, which may begin before the turns are stored.
 """
+Guardrails: TypeAlias = Callable[[str], Awaitable[str | None]]
+"""Returns what a request's guardrails let through of a text, or None if they block it."""
 
 
-class Exchange(NamedTuple):
-    """A request that waits for its answer."""
+@dataclass(slots=True, kw_only=True)
+class Exchange:
+    """A request of a user, until its answer."""
 
     user_id: str
     session: str
-    words: str
-    """The person's message, or empty if it is not to be stored with this answer."""
+    call_type: str
+    has_memory: bool
+    """Whether it is a person's private chat."""
+    is_stored: bool
     may_be_chained: bool
     """Whether the next step may name the response instead of repeating the conversation."""
     conversation_id: str | None
     chain: Chain
     """It ends with this exchange."""
+    guardrails: Guardrails | None
+    context: str | None = None
+    """None until the request is about to be sent to a model for the first time."""
+    words: str = ""
+    """The person's message, or empty if it is not to be stored with this answer."""
 
 
-class OpenExchanges:
-    """The exchanges by their marks. Each expires, since LiteLLM does not report every end."""
+class Queued(NamedTuple):
+    """A response that the provider writes in the background."""
 
-    def __init__(self) -> None:
-        self._entries: dict[str, tuple[Exchange, asyncio.TimerHandle]] = {}
-
-    def keep(self, mark: str, exchange: Exchange, lifetime_s: float) -> None:
-        """Add an exchange, or give it a new lifetime. Needs a running event loop."""
-        self.pop(mark)
-        loop = asyncio.get_running_loop()
-        # The current context would keep LiteLLM's variables for the request alive.
-        expiry = loop.call_later(lifetime_s, self.pop, mark, context=Context())
-        self._entries[mark] = (exchange, expiry)
-        if len(self._entries) > MAX_OPEN_EXCHANGES:
-            self.pop(next(iter(self._entries)))
-
-    def get(self, mark: str) -> Exchange | None:
-        entry = self._entries.get(mark)
-        return None if entry is None else entry[0]
-
-    def pop(self, mark: str) -> Exchange | None:
-        entry = self._entries.pop(mark, None)
-        if entry is None:
-            return None
-        exchange, expiry = entry
-        expiry.cancel()
-        return exchange
+    user_id: str
+    session: str
+    chain: Chain
 
 
-class Chains:
-    """The latest chains of responses. A chain's `name` is the id of a response or conversation."""
+class Latest(Generic[T]):
+    """The latest values, each under a user and a name, such as the id of a response."""
 
-    def __init__(self) -> None:
-        self._chains: dict[bytes, Chain] = {}
+    def __init__(self, max_count: int) -> None:
+        self._values: dict[bytes, T] = {}
+        self._max_count = max_count
 
-    def get(self, user_id: str, name: str) -> Chain:
-        return self._chains.get(_digest(user_id, name), ())
+    def get(self, user_id: str, name: str) -> T | None:
+        return self._values.get(_digest(user_id, name))
 
-    def put(self, user_id: str, name: str, chain: Chain) -> None:
+    def put(self, user_id: str, name: str, value: T) -> None:
         key = _digest(user_id, name)
-        self._chains.pop(key, None)
-        self._chains[key] = chain[-MAX_CHAIN_EXCHANGES:]
-        if len(self._chains) > MAX_CHAINS:
-            del self._chains[next(iter(self._chains))]
+        self._values.pop(key, None)
+        self._values[key] = value
+        if len(self._values) > self._max_count:
+            del self._values[next(iter(self._values))]
 
 
 def _digest(user_id: str, name: str) -> bytes:

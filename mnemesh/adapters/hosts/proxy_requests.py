@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from itertools import takewhile
 from typing import Any, Final
 
+from mnemesh.adapters.hosts.proxy_texts import is_task, own_words
 from mnemesh.client.chat import TOOL, plain_messages
+from mnemesh.client.prompts import CACHE_MARK, marked_parts, with_text
 
 CHAT_HEADER: Final = "x-openwebui-chat-id"
 _SKIP_HEADER: Final = "x-mnemesh-skip"
@@ -15,27 +16,8 @@ _LOGIN_HEADER: Final = "x-mnemesh-login"
 """How the sender signed in. Open WebUI leaves it empty for automations, timers and subagents."""
 _CHATS_WITHOUT_MEMORY: Final = ("temporary:", "local:", "channel:")
 """The beginnings of Open WebUI's ids for chats that are not to be kept, and for group chats."""
-_WITH_SOURCES: Final = re.compile(
-    r"### Task:\nRespond to the user query using the provided context.*</context>", re.DOTALL
-)
-_WITH_FILES: Final = re.compile(r"<attached_files>.*?</attached_files>", re.DOTALL)
-_CODE_INTERPRETER: Final = "\n#### Code Interpreter\n"
-"""Open WebUI puts these three around a person's message."""
-_TASK: Final = re.compile(
-    r"### Task:\n|Your task is to reflect the speaker's|You have been provided with a set of resp"
-    r"|Available Tools: \[|You are a sub-agent working on|\[ASYNC SUBAGENT COMPLETE"
-)
-"""The beginnings of Open WebUI's requests for titles, tags and queries, and of its subagents'."""
-_TITLE: Final = re.compile(
-    r"(?<!not )(?<!n't )(?<!never )"
-    r"\b(?:generate|create|write|provide|produce)\b[^.\n]{0,80}\btitle\b[^.\n]{0,80}"
-    r"(?<! in )\b(?:this|the|following|above) (?:conversation|chat)\b"
-    r"|\bsumm(?:ari[sz]e| up) (?:this|the) (?:conversation|chat)\b[^.\n]{0,80}\btitle\b",
-    re.IGNORECASE,
-)
-"""How other chat programs ask for a title."""
-_INSTRUCTION_CHARS: Final = 400
-"""A program's instruction comes before the conversation that it quotes."""
+MAX_CACHE_MARKS: Final = 4
+"""Claude refuses a request with more."""
 
 
 def is_left_out(headers: Mapping[str, str]) -> bool:
@@ -52,20 +34,20 @@ class ProxyRequest:
     """
 
     def __init__(self, items: Sequence[Any] | str) -> None:
-        self._items = [{"role": "user", "content": items}] if isinstance(items, str) else [*items]
-        self._messages = [plain_messages(item) for item in self._items]
-        self._prompt_at = next(filter(self._is_prompt, reversed(range(len(self._items)))), None)
+        self.items = [{"role": "user", "content": items}] if isinstance(items, str) else [*items]
+        self._messages = [plain_messages(item) for item in self.items]
+        self._prompt_at = next(filter(self._is_prompt, reversed(range(len(self.items)))), None)
 
     def _is_prompt(self, index: int) -> bool:
         """Tools' results also come as a user's message, and so do the pictures that follow them."""
         is_users = any(each["role"] == "user" for each in self._messages[index])
         follows_tool = index > 0 and self._is_result(index - 1)
-        has_parts = not isinstance(self._items[index].get("content"), str)
+        has_parts = not isinstance(self.items[index].get("content"), str)
         return is_users and not self._is_result(index) and not (follows_tool and has_parts)
 
     def _is_result(self, index: int) -> bool:
         """Whether an item has the output of a tool, which may be empty."""
-        content = self._items[index].get("content")
+        content = self.items[index].get("content")
         parts = content if isinstance(content, list) else []
         has_result = any(
             isinstance(each, Mapping) and each.get("type") == "tool_result" for each in parts
@@ -77,7 +59,7 @@ class ProxyRequest:
         """Whether no tool has run since the user's message."""
         if self._prompt_at is None:
             return False
-        return not any(map(self._is_result, range(self._prompt_at, len(self._items))))
+        return not any(map(self._is_result, range(self._prompt_at, len(self.items))))
 
     @property
     def has_prompt(self) -> bool:
@@ -97,18 +79,14 @@ class ProxyRequest:
     def _words_at(self, index: int) -> str:
         """The text of a user's message, without what a program has added."""
         said = (each for each in self._messages[index] if each["role"] == "user")
-        text = "\n\n".join(each["content"] for each in said)
-        text = _WITH_FILES.sub("", _WITH_SOURCES.sub("", text))
-        return text.partition(_CODE_INTERPRETER)[0].strip()
+        return own_words("\n\n".join(each["content"] for each in said))
 
     @property
     def is_task(self) -> bool:
         """Whether a chat program asks for a title or the like, in the name of its user."""
         messages = (each for message in self._messages for each in message)
         instructions = [each["content"] for each in messages if each["role"] == "system"]
-        texts = [*self._unanswered()[-1:], *instructions[:1]]
-        beginnings = [text[:_INSTRUCTION_CHARS] for text in texts]
-        return any(_TASK.match(text) or _TITLE.search(text) for text in beginnings)
+        return any(map(is_task, [*self._unanswered()[-1:], *instructions[:1]]))
 
     @property
     def history(self) -> list[str]:
@@ -116,18 +94,32 @@ class ProxyRequest:
         messages = self._messages[: (self._prompt_at or 0) + 1]
         return [each["content"] for message in messages for each in message]
 
-    def with_context(self, context: str, *, part_type: str) -> list[Any]:
-        """The items with a context at the beginning of the user's message.
+    def with_context(self, context: str, *, part_type: str, cache_mark: object = None) -> list[Any]:
+        """The items with a context in the user's message, unless that has it already.
 
-        The context is no message of its own, since some models refuse two in a row from the user.
+        `cache_mark` is that of the whole request. It would cache the context too, which the next
+        request lacks, so the user's words get a mark of their own.
         """
-        assert self._prompt_at is not None
-        prompt: Mapping[str, Any] = self._items[self._prompt_at]
-        content = prompt["content"]
-        items = [*self._items]
-        if isinstance(content, str):
-            items[self._prompt_at] = {**prompt, "content": f"{context}\n\n{content}"}
-        else:
-            part = {"type": part_type, "text": context}
-            items[self._prompt_at] = {**prompt, "content": [part, *content]}
-        return items
+        at = self._prompt_at
+        if at is None or not context or any(context in x["content"] for x in self._messages[at]):
+            return self.items
+        prompt = self.items[at]
+        if cache_mark:
+            prompt = {**prompt, "content": marked_parts(prompt["content"], cache_mark)}
+        return [*self.items[:at], with_text(prompt, context, part_type), *self.items[at + 1 :]]
+
+
+def mark_for_prompt(request: Mapping[str, Any]) -> object:
+    """The mark by which a request asks to be cached to its end, if it has room for another."""
+    if not request.get(CACHE_MARK):
+        return None
+    count = 1 + sum(_count_marks(request.get(name)) for name in ("tools", "system", "messages"))
+    return request[CACHE_MARK] if count < MAX_CACHE_MARKS else None
+
+
+def _count_marks(given: object) -> int:
+    if isinstance(given, list):
+        return sum(map(_count_marks, given))
+    if isinstance(given, Mapping):
+        return (CACHE_MARK in given) + _count_marks(given.get("content"))
+    return 0

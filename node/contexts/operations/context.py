@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from typing import Annotated, Final
+from typing import Annotated, Final, TypeAlias
 
 import trio
 from msgspec import UNSET
-from pydantic import BeforeValidator, Field
+from pydantic import AfterValidator, BeforeValidator, Field
 
-from mnemesh.client.chat import prompt_text
+from mnemesh.client.chat import MAX_HISTORY_CHARS, MAX_HISTORY_TEXTS, prompt_text
 from mnemesh.client.conversations import VISITOR
 from mnemesh.repeats import MAX_HIDDEN
 from node.access.tokens import Permission
@@ -86,6 +86,17 @@ def _read_prompt(given: object) -> object:
         raise field_error(str(error)) from None
 
 
+def _checked_history(texts: list[str]) -> list[str]:
+    if sum(map(len, texts)) > MAX_HISTORY_CHARS:
+        raise field_error(f"must have at most {MAX_HISTORY_CHARS} characters in all")
+    return texts
+
+
+History: TypeAlias = Annotated[
+    list[str], Field(max_length=MAX_HISTORY_TEXTS), AfterValidator(_checked_history)
+]
+
+
 @dataclass(slots=True, kw_only=True)
 class ContextInput(Input):
     """The prompt, usually the user's last message, and the budget for its context.
@@ -93,8 +104,10 @@ class ContextInput(Input):
     `query` may also be the content parts of that message.
     With `session` the context is recorded in that session. `own_turns: false` leaves out its turns
     since its last summary, which the model already has; without `repository`, the profile still
-    quotes them. `sections` selects parts of the context. `exclude` has the keys of parts that the
-    model still has from earlier contexts; their room is not filled again. With `repository`,
+    quotes them. `history` has the texts that the model gets anyway, which the context then does not
+    repeat; the node stores none of them. `exclude` names such parts by their keys, or memories by
+    their ids. The room of those, and of earlier contexts in `history`, is not filled again.
+    `sections` selects parts of the context. With `repository`,
     conversations from other repositories contribute only what the user said about themselves.
     With `include_unassigned`, teams' conversations that belong to no repository count too.
     `with_ids` begins each entry of the text with the id of its memory, within the budget;
@@ -124,6 +137,7 @@ class ContextInput(Input):
     repository: Name | None = None
     include_unassigned: Flag = False
     exclude: Annotated[list[Name], Field(max_length=MAX_EXCLUDED)] = field(default_factory=list)
+    history: History = field(default_factory=list)
     with_ids: Flag = False
     short_ids: Flag = False
     explain: Flag = False
@@ -277,6 +291,7 @@ async def context(call: Call, given: ContextInput) -> PromptContext:
         is_for_assistant=is_for_assistant,
         may_follow_up=is_brief or is_for_assistant,
         exclude=frozenset(given.exclude),
+        history=given.history,
         with_ids=given.with_ids,
         short_ids=given.short_ids,
         session=None if key is None else key.key,

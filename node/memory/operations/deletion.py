@@ -173,7 +173,7 @@ async def delete(call: Call, given: DeletionInput) -> Deletion:
     if given.query is not None or given.filters is not None:
         return await _delete_matching(call, agent, given, soft_delete_matching, with_deleted=False)
     ids = await _ids(call, agent, given)
-    _tell_hooks(call, agent)
+    tell_hooks(call, agent)
     context = call.services.writing
     replaced: set[MemoryId] = set()
     deleted_now = await soft_delete(
@@ -217,7 +217,7 @@ async def forget(call: Call, given: DeletionInput) -> Deletion:
         await call.services.spool.catch_up()
         return await _delete_matching(call, agent, given, _forget_with_queued, with_deleted=True)
     ids = await _ids(call, agent, given)
-    _tell_hooks(call, agent)
+    tell_hooks(call, agent)
     context = call.services.writing
     replaced: set[MemoryId] = set()
     result = await forgetting.forget(
@@ -287,7 +287,7 @@ async def _delete_matching(
         of_users = await _count_left_out(call, agent, wanted, with_deleted=with_deleted)
         return MatchCount(count, dry_run=True, of_users=of_users)
     call.spend("batchForget")
-    _tell_hooks(call, agent)
+    tell_hooks(call, agent)
     replaced: set[MemoryId] = set()
     count = await remove(
         context,
@@ -303,7 +303,7 @@ async def _delete_matching(
     return MatchCount(count, dry_run=False, of_users=of_users, current_again=current)
 
 
-def _tell_hooks(call: Call, agent: AgentProfile) -> None:
+def tell_hooks(call: Call, agent: AgentProfile) -> None:
     """Leave the mark by which the hooks of a coding assistant recognise a request to forget."""
     services = call.services
     if not os.path.isdir(f"{services.workspace.root}/{HOOKS_FOLDER}"):  # noqa: PTH112 - faster

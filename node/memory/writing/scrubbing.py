@@ -15,11 +15,12 @@ from typing import Any, Final, NamedTuple
 import trio
 from cachetools import TTLCache
 
+from mnemesh.reasoning import without_reasoning
 from mnemesh.scrub import REDACTED, Scrubber, without_credentials
 from node.memory.writing.drafts import Draft
 from storage.conversations import TURN
 from storage.model import AgentId, AgentProfile, Owned, ProjectId
-from storage.text.question import USERS
+from storage.text.question import ASSISTANTS, USERS
 from storage.users import UserId
 
 INLINE_CHARS: Final = 1 << 14
@@ -58,6 +59,12 @@ class Said(NamedTuple):
 
     text: str
     role: str | None = None
+
+    @property
+    def spoken(self) -> str:
+        """The text, without the reasoning if it is a model's answer."""
+        is_answer = (self.role or "").casefold() in ASSISTANTS
+        return without_reasoning(self.text) if is_answer else self.text
 
 
 class Scrubbed(NamedTuple):
@@ -115,7 +122,7 @@ class Scrubbing:
 
     def _scrub(self, scrubber: Scrubber, said: Sequence[Said]) -> list[Scrubbed]:
         """All messages are read first, so that a retry of the call gets the same result."""
-        texts = [self._cleaned(scrubber, each.text) for each in said]
+        texts = [self._cleaned(scrubber, each.spoken) for each in said]
         done = []
         for each, text in zip(said, texts, strict=True):
             may_repeat = scrubber.hidden and (each.role or "").casefold() not in USERS

@@ -284,6 +284,11 @@ async def earlier_attempt(
     )
 
 
+async def repeated_messages(tx: Tx, turn_ids: Sequence[MemoryId]) -> list[Memory]:
+    """The turns that say the same as these turns of a user, as after a retry."""
+    return [from_row(row) for row in await tx.fetch(SQL.repeated_messages, ids=list(turn_ids))]
+
+
 async def abandoned_copies(tx: Tx, turn_ids: Sequence[MemoryId]) -> list[MemoryId]:
     """The earlier copies of turns that an edit has stored again."""
     return [row[0] for row in await tx.fetch(SQL.abandoned_copies, ids=list(turn_ids))]

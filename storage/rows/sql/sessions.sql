@@ -226,6 +226,13 @@ WHERE EXISTS (
       AND (t.project_id, t.user_id, t.who) IS NOT DISTINCT FROM (copy.project_id, session.user_id, copy.who)
 );
 
+-- name: repeated_messages
+-- The other turns in which the speaker of one of these turns has said the same to its agent, for the same user.
+SELECT DISTINCT ON (m.id) m.* FROM memories t
+JOIN live_rows m ON m.user_id = t.user_id AND m.agent_id = t.agent_id AND m.type = t.type AND m.who = t.who
+ AND m.project_id IS NOT DISTINCT FROM t.project_id AND m.id <> t.id AND m.content = t.content
+WHERE t.id = ANY ((SELECT :ids::bytea[])::bytea[]);
+
 -- name: compaction_summaries
 -- The summaries that the program of a session, such as Claude Code, has written after one of these turns.
 SELECT DISTINCT m.id FROM memories t

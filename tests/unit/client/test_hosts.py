@@ -7,6 +7,7 @@ from operator import itemgetter
 from types import SimpleNamespace
 
 import pytest
+from mnemesh.adapters.hosts.repeats import keys_of_known_parts
 
 from mnemesh.adapters.hosts.hermes_chat import Sender, sender_of
 from mnemesh.adapters.hosts.hermes_config import changes_for_privacy
@@ -14,7 +15,6 @@ from mnemesh.adapters.hosts.hermes_texts import own_words
 from mnemesh.adapters.hosts.proxy_exchanges import Chains, Exchange, OpenExchanges
 from mnemesh.adapters.hosts.proxy_requests import ProxyRequest, is_left_out
 from mnemesh.adapters.hosts.proxy_users import MASTER_KEY, user_of
-from mnemesh.adapters.hosts.repeats import keys_of_known_parts
 from mnemesh.adapters.hosts.settings import HermesSettings, LiteLLMSettings, read_settings
 from mnemesh.assistants.forgetting import asks_to_forget
 from mnemesh.client import InvalidArgument

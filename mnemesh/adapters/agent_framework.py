@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, Final
 
 from mnemesh.adapters.acting import acting, refuse_lost_user
+from mnemesh.adapters.agent_framework_prompts import add_context
 from mnemesh.adapters.agent_framework_runs import find_early_runs, has_early_run, passing_on_user
 from mnemesh.adapters.common import (
     CONTEXT_TOKENS,
@@ -73,7 +74,7 @@ class MnemeshContextProvider(ContextProvider):
     async def before_run(
         self, *, agent: Any, session: AgentSession, context: SessionContext, state: dict[str, Any]
     ) -> None:
-        """Add the context as instructions, which unlike messages stay out of every history."""
+        """Give the run a context."""
         query = query_of(_subject(context.input_messages))
         own_turns = not _has_whole_history(agent, context)
         named = session.state.get("user_id")
@@ -89,8 +90,7 @@ class MnemeshContextProvider(ContextProvider):
                 partial(client.context, query, self._max_tokens, session=key, own_turns=own_turns),
                 f"no context was recalled for the session {key!r}",
             )
-        if found is not None and found.text:
-            context.extend_instructions(self.source_id, found.text)
+        add_context(agent, context, self.source_id, "" if found is None else found.text)
 
     async def after_run(
         self, *, agent: Any, session: AgentSession, context: SessionContext, state: dict[str, Any]

@@ -44,6 +44,7 @@ from mnemesh.adapters.runs import (
 from mnemesh.adapters.writes import new_write, owner_of
 from mnemesh.client import BlockingClient, Client, Hit, Refused
 from mnemesh.client.conversations import Use, setting
+from mnemesh.client.prompts import binds_thinking
 
 with requires("google-adk"):
     from google.adk import __version__ as adk_version
@@ -312,13 +313,24 @@ def _run_of(runner: Any, /, *, user_id: str | None = None, session: Any = None, 
     return passing_on(service._client.user_id if user_id == service._team_user else user_id)
 
 
-def _preloading(tool: object, /, *, tool_context: ToolContext, **_: Any) -> Step:
+def _preloading(tool: object, /, *, tool_context: ToolContext, llm_request: Any, **_: Any) -> Step:
     @contextmanager
     def step() -> Iterator[None]:
+        if binds_thinking(llm_request.model or ""):
+            llm_request.contents = _without_thoughts(llm_request.contents)
         with raising_hidden_errors()(), setting(_PRELOADING, tool_context):
             yield
 
     return step
+
+
+def _without_thoughts(contents: Sequence[Content]) -> list[Content]:
+    """The next call lacks a preloaded context, so Claude would refuse its earlier thinking."""
+    changed = []
+    for content in contents:
+        if parts := [each for each in content.parts or () if not each.thought]:
+            changed.append(content.model_copy(update={"parts": parts}))
+    return changed
 
 
 def _in_callers_context(create_thread: Callable[..., Any], _: None, args: Any, kwargs: Any) -> Any:

@@ -7,6 +7,7 @@ before it has changed. So earlier thinking is left out, which Claude allows.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -16,18 +17,34 @@ CACHE_MARK: Final = "cache_control"
 _THINKING_FIELDS: Final = ("thinking_blocks", "reasoning_details")
 """Where LiteLLM and OpenRouter keep Claude's thinking in a message of Chat Completions."""
 _THINKING_PARTS: Final = ("thinking", "redacted_thinking")
+_RESULT_FIELDS: Final = frozenset(("toolResult", "function_response", "functionResponse"))
+_CLAUDE: Final = re.compile(r"claude|opus|sonnet|haiku|arn:aws[\w-]*:bedrock", re.IGNORECASE)
 
 
 def with_context(messages: Sequence[Any], context: str) -> list[Any]:
-    """The messages to send to a model: the last has the context, and none has signed thinking.
+    """The messages to send to a model, with a context in the user's last one.
 
-    `messages` end with the user's. Keep them as your history, since they stay unchanged. For a tool
-    loop, append its steps to the result.
+    Claude's thinking before that message is left out. Give every step of a tool loop the same
+    context. `messages` stay unchanged, so keep those as your history.
     """
-    prompt = _fields(messages[-1]) if messages else {}
-    if prompt.get("role") != "user":
-        raise InvalidArgument("messages: the last one must have the role user")
-    return [*without_thinking(messages[:-1]), with_text(prompt, context)]
+    prompts = (at for at in reversed(range(len(messages))) if _is_prompt(messages[at]))
+    at = next(prompts, None)
+    if at is None:
+        raise InvalidArgument("messages: none has the role user")
+    prompt = with_text(_fields(messages[at]), context)
+    return [*without_thinking(messages[:at]), prompt, *messages[at + 1 :]]
+
+
+def binds_thinking(model: str) -> bool:
+    """Whether the model is Claude. Some others refuse a tool loop that lacks their thinking."""
+    return _CLAUDE.search(model) is not None
+
+
+def _is_prompt(message: Any) -> bool:
+    fields = _fields(message)
+    parts = map(_fields, fields.get("parts") or _parts_of(fields))
+    is_result = any(x.get("type") == "tool_result" or x.keys() & _RESULT_FIELDS for x in parts)
+    return fields.get("role") == "user" and not is_result
 
 
 def with_text(prompt: Mapping[str, Any], text: str, part_type: str | None = None) -> dict[str, Any]:
@@ -58,6 +75,8 @@ def marked_parts(content: str | Sequence[Any], mark: object) -> list[Any]:
 def has_thinking(message: Any) -> bool:
     """Whether a message has a block of thinking that its provider has signed."""
     fields = _fields(message)
+    if fields.get("type") == "reasoning":  # the OpenAI Agents SDK notes which model wrote an item
+        return binds_thinking(str((fields.get("provider_data") or {}).get("model")))
     holders = (fields, fields.get("provider_specific_fields") or {})
     has_field = any(each.get(name) for each in holders for name in _THINKING_FIELDS)
     return has_field or any(map(_is_thinking, _parts_of(fields)))
@@ -75,7 +94,8 @@ def without_thinking(messages: Iterable[Any]) -> list[Any]:
             fields["provider_specific_fields"] = _without_thinking_fields(of_provider)
         if parts := _parts_of(fields):
             fields["content"] = [each for each in parts if not _is_thinking(each)]
-        if fields.get("content") or fields.get("tool_calls"):
+        has_more = fields.get("content") or fields.get("tool_calls")
+        if has_more and fields.get("type") != "reasoning":
             kept.append(fields)
     return kept
 

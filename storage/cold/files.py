@@ -34,8 +34,8 @@ from storage.durable_files import sync_folder, write_file
 
 MANIFEST: Final = "manifest"
 SUFFIX: Final = ".segment"
-MAGIC: Final = b"mnemesh cold 7\n\0"
-"""Files with another number are rebuilt. Raise it when the arrays, labels or manifest change."""
+MAGIC: Final = b"mnemesh cold 8\n\0"
+"""Files with another number are rebuilt. Raise it when arrays, terms, labels or manifest change."""
 _HEADER: Final = struct.Struct("<16s5q")
 ALIGNMENT: Final = 64
 ZEROS: Final = bytes(1 << 18)

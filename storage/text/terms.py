@@ -1,12 +1,12 @@
 """Terms of texts and of queries, the same for the index in memory and the one in PostgreSQL.
 
 A term is a word as it is written, in lower case, its stem (Snowball, Porter 2001), or another
-spelling of either (see `spellings`). Words with inner punctuation, such as URLs, give one term as a
-whole and one for each part. Scripts without spaces give character pairs. A piece is a token between
-white space. Pure functions, for any thread.
+spelling of either (see `spellings` and `identifiers`). Words with inner punctuation, such as URLs,
+give one term as a whole and one for each part. Scripts without spaces give character pairs. A piece
+is a token between white space. Pure functions, for any thread.
 
 Terms are stored. A change of them needs a migration that sets `full_text.PENDING`; the new schema
-version also makes the node rebuild the saved word index.
+version also makes the node rebuild the saved word index. The cold index needs a new `MAGIC`.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ import Stemmer
 
 from storage.kernels.tally import Tally, encode_piece
 from storage.model import compose
+from storage.text.identifiers import grouped_numbers, short_spelling
 from storage.text.spellings import bases, fold, with_digraphs, without_loose_marks
 
 FULL_TEXT_BYTES: Final = 1 << 18
@@ -294,6 +295,8 @@ def _read_terms(text: str, pause_s: float = 0.0) -> TextTerms:
             encoded.clear()
         if pause_s:
             time.sleep(pause_s)
+    if numbers := [("".join(each), STEM_WEIGHT) for each in grouped_numbers(part)]:
+        tally.add([encode_piece(0, numbers, key_of)])
     if sum(map(len, _known_pieces.values())) > PIECE_CACHE_SIZE:
         _clear_pieces()
     return TextTerms(tally.lines(), tally.keys(), tally.weights(), tally.words, language)
@@ -355,9 +358,15 @@ def query_words(query: str, languages: Collection[str] = (ENGLISH,)) -> list[tup
     stems = tuple(sorted({own, ENGLISH} if own else {ENGLISH, *languages}))
     frequent = _FREQUENT[own or ENGLISH]
     asked = [piece for piece in pieces if piece.strip(_PUNCTUATION) not in frequent]
+    joined = {group: "".join(each) for each in grouped_numbers(query) for group in each}
     for piece in asked or pieces:
+        of_piece = None if piece.isalpha() else short_spelling(piece.strip(_PUNCTUATION))
         for word in _words_of(piece):
-            words[_forms(word, stems)] = None
+            forms = _forms(word, stems)
+            short = joined.get(word, of_piece)  # another spelling may have none of the parts
+            if short is not None and short not in forms:
+                forms = (*forms[: MAX_FORMS - 1], short)
+            words[forms] = None
         if len(words) >= MAX_WORDS:
             break
     return [*list(words)[:MAX_WORDS], *((pair,) for pair in wanted[:MAX_WORDS])]
@@ -483,7 +492,7 @@ def _pieces(text: str) -> list[str]:
 
 def _piece_terms(piece: str, language: str) -> bytes:
     """The terms of a piece with their weights, and the number of its words, for a `Tally`."""
-    if piece.isascii() and piece.isalnum() and len(piece) <= MAX_TERM:  # the usual case
+    if piece.isascii() and piece.isalpha() and len(piece) <= MAX_TERM:  # the usual case
         weighted = [(piece, EXACT_WEIGHT)]
         if (made := stem(piece, language)) != piece:
             weighted.append((made, STEM_WEIGHT))
@@ -503,6 +512,8 @@ def _piece_terms(piece: str, language: str) -> bytes:
 
 def _spellings(word: str, languages: Sequence[str], *, shortest: int = 2) -> list[str]:
     """The terms of a word besides itself and its stems; none for a plain English word."""
+    if not word.isalpha() and (short := short_spelling(word)):
+        return [] if short == word else [short]
     if word.isascii() and "'" not in word:
         return []
     readings = [word, *bases(word, shortest=shortest)]

@@ -9,9 +9,11 @@ from agent_framework import (
     Agent,
     AgentSession,
     BaseChatClient,
+    ChatMiddlewareLayer,
     ChatResponse,
     ChatResponseUpdate,
     Content,
+    FunctionInvocationLayer,
     Message,
     ResponseStream,
     SlidingWindowStrategy,
@@ -155,3 +157,55 @@ def test_the_example_of_the_manual_runs(run_example):
     model = Scripted()
     run_example("agent-framework", model)
     assert FINDING in model.prompt
+
+
+class Claude(FunctionInvocationLayer, ChatMiddlewareLayer, BaseChatClient):
+    """Calls a tool before each answer, and refuses thinking whose beginning has changed."""
+
+    model = "claude-opus-5-5"
+
+    def __init__(self):
+        super().__init__()
+        self.prompts = []
+
+    def _inner_get_response(self, *, messages, stream, options, **kwargs):
+        beginning = [options.get("instructions")]
+        for message in messages:
+            thoughts = [each for each in message.contents if each.type == "text_reasoning"]
+            assert all(each.protected_data == str(beginning) for each in thoughts)
+            beginning.append((message.role, message.text))
+        self.prompts.append(beginning)
+        thought = Content.from_text_reasoning(text="Hmm", protected_data=str(beginning))
+        call = Content.from_function_call(f"call-{len(self.prompts)}", "weather", arguments={})
+        said = Content.from_text("Noted") if messages[-1].role == "tool" else call
+
+        async def whole():
+            return ChatResponse(messages=[Message("assistant", [thought, said])])
+
+        return whole()
+
+
+@pytest.mark.parametrize("persists_each_call", [False, True])
+def test_a_context_breaks_neither_thinking_nor_a_prompt_cache(team, persists_each_call):
+    def weather() -> str:
+        return "Sunny"
+
+    provider = MnemeshContextProvider(team.researcher)
+    prompt_for("I am allergic to walnuts", provider, session_of("ann"))
+    model = Claude()
+    agent = Agent(
+        client=model,
+        tools=[weather],
+        context_providers=[provider],
+        require_per_service_call_history_persistence=persists_each_call,
+    )
+    session = session_of("ann")
+
+    async def talk():
+        for question in ("Suggest a cake", "Plan a picnic", "And a drink?"):
+            await agent.run(question, session=session)
+
+    asyncio.run(talk())
+    assert [str(each).count("walnuts") for each in model.prompts] == [1] * 6
+    assert model.prompts[4][:5] == model.prompts[2][:5]
+    assert "walnuts" not in str(session.to_dict())

@@ -217,3 +217,25 @@ def test_the_example_of_the_manual_runs(run_example):
     model = Scripted(model="Noted")
     run_example("google-adk", model)
     assert FINDING in model.prompt
+
+
+class Thinking(BaseLlm):
+    thoughts: int = 0
+
+    async def generate_content_async(self, llm_request, stream=False):
+        self.thoughts += sum(bool(x.thought) for each in llm_request.contents for x in each.parts)
+        parts = [Part(text="Hmm", thought=True, thought_signature=b"bound"), Part(text="Noted")]
+        yield LlmResponse(content=Content(role="model", parts=parts))
+
+
+@pytest.mark.parametrize(("name", "replayed"), [("claude-opus-5-5", 0), ("gemini-4", 1)])
+def test_claude_gets_no_thinking_from_before_a_preloaded_context(team, name, replayed):
+    model = Thinking(model=name)
+    runner = Runner(
+        app_name="shop",
+        agent=Agent(name="buyer", model=model, tools=[preload_memory]),
+        session_service=InMemorySessionService(),
+        memory_service=MnemeshMemoryService(team.researcher),
+    )
+    asyncio.run(runner.run_debug(["Any cake?", "Any tea?"], user_id="ann", quiet=True))
+    assert model.thoughts == replayed

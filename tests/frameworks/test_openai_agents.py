@@ -7,11 +7,11 @@ import uuid
 from types import SimpleNamespace
 
 import pytest
-from agents import Agent, Runner
+from agents import Agent, RunConfig, Runner
 from agents.memory import OpenAIResponsesCompactionSession
 from agents.testing import ScriptedModel, assistant_message
 
-from mnemesh import without_user
+from mnemesh import with_context, without_user
 from mnemesh.adapters.openai_agents import MnemeshSession
 
 FINDING = "Lumo delivers cells in two weeks"
@@ -25,9 +25,23 @@ def prompt_for(question, client, answer="Noted", session=None):
     model = scripted(answer)
     session = session or MnemeshSession(uuid.uuid4().hex, client, recall=True)
     context = client.context(question, session=session.session_id, own_turns=False)
-    agent = Agent(name="buyer", model=model, instructions=context.text)
-    asyncio.run(Runner.run(agent, question, session=session))
-    return f"{model.last_call.system_instructions}\n{model.last_call.input}"
+
+    def add_context(call):
+        call.model_data.input = with_context(call.model_data.input, context.text)
+        return call.model_data
+
+    agent = Agent(name="buyer", model=model)
+    config = RunConfig(call_model_input_filter=add_context)
+    asyncio.run(Runner.run(agent, question, session=session, run_config=config))
+    return str(model.last_call.input)
+
+
+def test_a_context_stays_out_of_the_history(team):
+    ann = team.researcher.for_user("ann")
+    prompt_for("I am allergic to walnuts", ann)
+    session = MnemeshSession("friday", ann, recall=True)
+    assert "walnuts" in prompt_for("Suggest a dessert", ann, session=session)
+    assert "walnuts" not in str(asyncio.run(session.get_items()))
 
 
 @pytest.mark.parametrize("kind", ["blocking", "async"])

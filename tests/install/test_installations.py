@@ -90,7 +90,7 @@ def test_the_readme_web_chat_runs(
             server.send_signal(signal.SIGINT)
             _, log = server.communicate(timeout=60)
     assert reply["content"] == "A sorbet."
-    assert "I can't eat gluten." in chat.requests[-1]["messages"][0]["content"]
+    assert "I can't eat gluten." in chat.requests[-1]["messages"][-1]["content"]
     assert erased["confirmed"] is True
     assert "Traceback" not in log
     assert await_exit(folder) == []

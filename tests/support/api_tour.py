@@ -168,6 +168,7 @@ async def _sessions(ask: Tour) -> None:
     await ask("GET /api/sessions")
     await ask("GET /api/sessions/transcript", session="trip")
     await ask("POST /api/sessions/forget", session="trip")
+    await ask("POST /api/sessions/forget-exchanges", ids=["made-up"], user_id="ann")
 
 
 async def _items(ask: Tour) -> None:

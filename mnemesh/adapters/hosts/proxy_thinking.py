@@ -7,18 +7,15 @@ loop whose context has not changed.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from hashlib import sha256
 from typing import Any, Final
 
 from mnemesh.adapters.hosts.proxy_exchanges import Latest
 from mnemesh.client.chat import plain_messages
-from mnemesh.client.prompts import has_thinking, without_thinking
+from mnemesh.client.prompts import binds_thinking, has_thinking, without_thinking
 
 MAX_CONVERSATIONS: Final = 10_000
-_CLAUDE: Final = re.compile(r"claude|opus|sonnet|haiku|arn:aws[\w-]*:bedrock", re.IGNORECASE)
-"""Other models do not bind their thinking, and some refuse a tool loop without it."""
 
 
 class SentConversations:
@@ -29,7 +26,7 @@ class SentConversations:
 
     def with_valid_thinking(self, user_id: str, model: str, items: list[Any]) -> list[Any]:
         """The items of a request that is about to be sent, without the thinking that may fail."""
-        if not _CLAUDE.search(model):
+        if not binds_thinking(model):
             return items
         said = [[(x["role"], x["content"]) for x in plain_messages(each)] for each in items]
         kept_from = 0

@@ -90,7 +90,7 @@ class Proxy:
     def ask(self, user: str | None, text: str, *, stored_for: str = "", **options: Any) -> Script:
         """One exchange. `options` are those of `send`."""
         script = self.script(text)
-        self.send(user, [_said(text)], **options)
+        self.send(user, [said(text)], **options)
         if stored_for:
             self.expect(stored_for, script)
         return script
@@ -161,8 +161,8 @@ def _in_each_api(proxy: Proxy) -> Iterator[Result]:
         title = f"{api} with {model}{', streamed' * stream}"
         options: Json = {"api": api, "model": model, "stream": stream}
         script = proxy.script(f"Plan a picnic, in {title}", WEATHER)
-        proxy.send("ann", [_said(script.cue)], **options)
-        proxy.send("ann", [_said(script.cue), *_tool_step(api)], **options)
+        proxy.send("ann", [said(script.cue)], **options)
+        proxy.send("ann", [said(script.cue), *tool_step(api)], **options)
         proxy.expect("master:ann", script)
         first_step = script._replace(requests=script.requests[:1])
         texts = (first_step.text, script.text)
@@ -178,9 +178,9 @@ def _in_conversations(proxy: Proxy) -> Iterator[Result]:
         first = proxy.ask(
             "ben", f"Name a river, with {name}", stored_for="master:ben", headers=headers
         )
-        history = [_said(first.cue), {"role": "assistant", "content": first.replies[0].text}]
+        history = [said(first.cue), {"role": "assistant", "content": first.replies[0].text}]
         second = proxy.script(f"And another river, with {name}")
-        proxy.send("ben", [*history, _said(second.cue)], headers=headers)
+        proxy.send("ben", [*history, said(second.cue)], headers=headers)
         proxy.expect("master:ben", second)
         found = faults(second.text, has=("Tromsø", first.cue))
         found += ["the history has changed"] * (second.requests[0]["messages"][:2] != history)
@@ -190,10 +190,10 @@ def _in_conversations(proxy: Proxy) -> Iterator[Result]:
         first = proxy.machine.model.on(
             f"Check the weather for my walk, streamed: {stream}", WEATHER
         )
-        proxy.send("ben", [_said(first.cue)], "responses", stream=stream)
+        proxy.send("ben", [said(first.cue)], "responses", stream=stream)
         loop = proxy.script("Sunny and mild")
         chained: Json = {"api": "responses", "stream": stream}
-        proxy.send("ben", _tool_step("responses")[1:], previous_response_id=_id(proxy), **chained)
+        proxy.send("ben", tool_step("responses")[1:], previous_response_id=_id(proxy), **chained)
         proxy.expect("master:ben", first._replace(replies=loop.replies))
         chained["previous_response_id"] = _id(proxy)
         asked = proxy.ask(
@@ -211,7 +211,7 @@ def _without_a_person(proxy: Proxy) -> Iterator[Result]:
     channel = of_open_webui | {"X-OpenWebUI-Chat-Id": "channel:1"}
     scripts = [
         proxy.ask(None, "Nobody asks for a dessert"),
-        proxy.ask(None, "### Task:\nGenerate a concise title", headers=of_open_webui),
+        proxy.ask(None, "### Task:\nGenerate tags\n### Chat History:", headers=of_open_webui),
         proxy.ask(None, "A dessert, off the record", headers=temporary),
         proxy.ask(None, "A dessert for the club", headers=channel),
         proxy.ask(None, "The nightly dessert", headers=of_open_webui | {"X-Mnemesh-Login": ""}),
@@ -276,8 +276,8 @@ def _in_ram(proxy: Proxy) -> Iterator[Result]:
     proxy.ask("ann", "And a quince?", **unlogged)
     proxy.ask("ann", "And a medlar?", stored_for="master:ann")
     proxy.ask(None, "Nobody asks about fruit")
-    said = ("persimmon", "quince", "medlar", "picnic", "weather", "coat", "This is answer")
-    found = faults(kept.read_text(), lacks=(*said, "walnuts", "Tromsø"))
+    words = ("persimmon", "quince", "medlar", "picnic", "weather", "coat", "This is answer")
+    found = faults(kept.read_text(), lacks=(*words, "walnuts", "Tromsø"))
     yield "afterwards it keeps no message, answer or context", found
 
 
@@ -294,11 +294,11 @@ def _with_several_keys(proxy: Proxy) -> Iterator[Result]:
     yield "another key gets none of them", faults(text, lacks=("vegan", "Tromsø"))
 
 
-def _said(text: str) -> Json:
+def said(text: str) -> Json:
     return {"role": "user", "content": text}
 
 
-def _tool_step(api: str) -> list[Json]:
+def tool_step(api: str) -> list[Json]:
     """The model's call, and its result."""
     result = "Sunny and mild"
     if api == "responses":

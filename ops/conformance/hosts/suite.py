@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from ops.conformance.assistants.suite import Result, report
 from ops.conformance.assistants.waiting import Stuck
-from ops.conformance.hosts import ai_sdk, chats, programs, proxy
+from ops.conformance.hosts import ai_sdk, chats, programs, proxy, proxy_features
 from ops.conformance.hosts.bots import Hermes, OpenClaw
 from ops.conformance.hosts.machine import Machine, machine_with
 
@@ -28,6 +28,7 @@ SCENARIOS: Final = {
     "hermes": Scenario(partial(chats.two_people, Hermes), [programs.hermes]),
     "team": Scenario(chats.team_on_two_nodes, [programs.openclaw, programs.hermes]),
     "litellm": Scenario(proxy.two_people, [programs.litellm]),
+    "litellm-features": Scenario(proxy_features.with_features, [programs.litellm]),
     "ai-sdk": Scenario(ai_sdk.two_people, [programs.ai_sdk]),
 }
 

@@ -14,7 +14,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, JSONResponse, Response
 from starlette.routing import Route
 
-from mnemesh.client import Client, ClientError
+from mnemesh.client import Client, ClientError, with_context
 
 FORGET: Final = "FORGET:"
 SYSTEM: Final = (
@@ -65,7 +65,8 @@ class Chat:
             text, max_tokens=2000, session=session, own_turns=position > HISTORY
         )
         asked = {"role": "user", "content": text}
-        messages = [{"role": "system", "content": f"{SYSTEM}\n\n{context}"}, *earlier, asked]
+        messages = [{"role": "system", "content": SYSTEM}, *earlier, asked]
+        messages = with_context(messages, context.text)
         done = await self._api.post(
             "chat/completions", json={"model": self._model, "messages": messages}
         )

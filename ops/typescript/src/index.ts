@@ -5,6 +5,7 @@ export type { Conversation, ConversationOptions } from "./conversation.js";
 export { ClientError, InvalidArgument, NodeUnavailable, ProtocolError, Refused, SpoolFull, UserRequired } from "./errors.js";
 export { OutageGuard } from "./outages.js";
 export type { OutageGuardOptions } from "./outages.js";
+export { withContext } from "./prompts.js";
 export type { AgentOptions, InviteOptions, ProjectErasureOptions } from "./project.js";
 export type { CallOptions } from "./request.js";
 export type { Delivery, RemovalNotice, Seq, Watch, WatchOptions } from "./watch.js";

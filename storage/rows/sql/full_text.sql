@@ -59,6 +59,7 @@ SELECT id, content FROM memories WHERE id::bytea > :after::bytea AND indexed_cha
 ORDER BY id LIMIT :limit FOR UPDATE;
 
 -- name: set_words
--- Set the terms of rows.
+-- Set the terms of those rows in which they differ.
 UPDATE memories m SET words = t.words::tsvector
-FROM unnest(:ids::bytea[], :words::text[]) AS t (id, words) WHERE m.id = t.id;
+FROM unnest(:ids::bytea[], :words::text[]) AS t (id, words)
+WHERE m.id = t.id AND m.words IS DISTINCT FROM t.words::tsvector;

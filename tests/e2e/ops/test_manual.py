@@ -107,7 +107,8 @@ class Terminal:
 
     def __init__(self, home: Path) -> None:
         self._master, slave = pty.openpty()
-        fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 80, 0, 0))
+        # In a narrow one, the host's name and a memory's age decide where a table wraps a text.
+        fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 160, 0, 0))
         kept = {name: value for name, value in os.environ.items() if name[:8] != "MNEMESH_"}
         own = {"HOME": str(home), "TERM": "xterm", "OMP_NUM_THREADS": "1", "COLUMNS": ""}
         path = f"{warm_command(home)}:{Path(sys.executable).parent}:{os.environ['PATH']}"

@@ -64,6 +64,7 @@ list_users            yes   yes     403      403      403   403     yes    401  
 find_speakers         yes   403     yes      yes      yes   yes     403    401     401     401
 totals                yes   403     yes      yes      yes   yes     403    401     401     401
 get_session           yes   403     yes      yes      yes   yes     403    401     401     401
+forget_exchanges      yes   403     yes      403      yes   yes     403    401     401     401
 forget_session        yes   403     yes      403      yes   yes     403    401     401     401
 recall                yes   403     yes      yes      yes   yes     403    401     401     401
 search                yes   403     yes      yes      yes   yes     403    401     401     401

@@ -321,6 +321,7 @@ TELLING_NOTHING: Final = {
     "POST /api/restrictions", "GET /api/restrictions", "POST /api/restrictions/lift",
     "POST /api/erasures/user", "POST /api/users/report", "POST /api/users/hold",
     "POST /api/users/forget-graph",
+    "POST /api/sessions/forget-exchanges",
     "GET /api/speakers", "POST /api/memories/overview",
     "GET /api/users", "GET /api/totals", "POST /api/users/restrict", "POST /api/users/unrestrict",
     "POST /api/holds", "GET /api/holds", "DELETE /api/holds/{id}",

@@ -113,6 +113,7 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
     "get_items": {"keys": [{"namespace": ["a"], "key": "x"}]},
     "delete_items": {"keys": [{"namespace": ["a"], "key": "x"}]},
     **{f"{verb}_session": {"session": "x"} for verb in ("start", "end", "get", "forget")},
+    "forget_exchanges": {"ids": ["0" * 32], "user_id": "ann"},
     "append_turns": {"session": "x", "messages": [{"role": "user", "content": "x"}]},
     "watch": {"after": "999"},
     "get_entity": {"entity": "x"},

@@ -14,7 +14,7 @@ from mnemesh.adapters.hosts.hermes_chat import Chat, Sender
 from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.settings import Settings
 from mnemesh.adapters.hosts.tools import FORGET, RECALL, REMEMBER
-from mnemesh.client import InvalidArgument
+from mnemesh.client import BlockingClient, InvalidArgument, Refused
 from ops.conformance.hosts.kept_texts import kept_text
 from tests.support.port import Port, port
 from tests.support.services import edge
@@ -134,3 +134,75 @@ def await_texts_of_ann(memory: HostMemory) -> list[str]:
     while not (found := memory.call("ann", lambda user: user.list()).memories):
         time.sleep(0.05)
     return sorted(each.content for each in found)
+
+
+def on_a_thread(port: Port, talk) -> object:
+    """Run `talk` with the client of the user Ann."""
+    memory = HostMemory(Settings(address=f"unix:{port.path}"), host="litellm", agent="bot")
+
+    def run() -> None:
+        memory.call("ann", talk)
+        memory.close()
+
+    return trio.to_thread.run_sync(run)
+
+
+def exchange(*texts: str) -> list[dict[str, str]]:
+    return [turn_of(("user", "assistant")[at % 2], text) for at, text in enumerate(texts)]
+
+
+async def test_a_context_has_only_what_the_history_lacks(port: Port) -> None:
+    baking = "I bake every Sunday,\nand my oven is rather small"
+
+    def talk(ann) -> None:
+        ann.append_turns("monday", exchange("The parcel is 4471.", "Do you smoke?", "Yes"))
+        ann.append_turns("monday", [turn_of("user", baking)])
+
+        def said(*history: str) -> set[str]:
+            found = ann.context("Do I smoke or bake? Which parcel?", history=history)
+            assert not found.omitted
+            return {each.content for each in found.parts}
+
+        everything = said()
+        assert everything == {"The parcel is 4471.", "Do you smoke?", "Yes", baking}
+        assert said(baking, "Yes", "4471") == everything - {baking}
+        assert said("Do you smoke?", "Yes") == {"The parcel is 4471.", baking}
+        earlier = ann.context("Do I smoke or bake? Which parcel?").text
+        assert said(f"{earlier}\n\nHello") == set()
+        assert said("\ud800", "x" * 600_000, baking) == everything - {baking}
+        with pytest.raises(Refused, match=r"history.*at most 500000 characters"):
+            ann.api.context(query="Hi", history=["x" * 300_000] * 2)
+
+    await on_a_thread(port, talk)
+
+
+async def test_messages_in_the_history_leave_their_room_to_others(port: Port) -> None:
+    today = [
+        f"The garden has {count} rows of beans along its southern wall." for count in range(30)
+    ]
+
+    def talk(ann) -> None:
+        ann.append_turns("friday", exchange(*today))
+        ask = partial(ann.context, "rows of beans in the garden", 150)
+        first = [each.content for each in ask().parts]
+        second = [each.content for each in ask(history=first).parts]
+        assert len(second) >= len(first) - 1 > 0
+        assert not {*first} & {*second}
+
+    await on_a_thread(port, talk)
+
+
+async def test_the_node_forgets_a_message_with_its_repetitions_and_replies(port: Port) -> None:
+    address = "I live at 9 Kiln Row."
+
+    def talk(ann) -> None:
+        first = ann.append_turns("monday", exchange(address, "Quiet.", "Yes please", "Done."))
+        ann.append_turns("friday", exchange(address, "Green.", "Yes please", "Sent."))
+        ben = BlockingClient(f"unix:{port.path}").project("litellm").agent("bot").for_user("ben")
+        his = ben.append_turns("monday", exchange(address, "Far."))
+        done = ann.api.forget_exchanges([first.ids[0], first.ids[2], his.ids[0], "made-up"])
+        assert (len(done.forgotten), done.unknown) == (6, [his.ids[0], "made-up"])
+        assert sorted(each.content for each in ann.list().memories) == ["Sent.", "Yes please"]
+        assert len(ben.list().memories) == 2
+
+    await on_a_thread(port, talk)

@@ -33,18 +33,18 @@ async def talk(address: str, chat: ChatServer) -> None:
         for browser in (ann, bob):
             assert "<form>" in (await browser.get("/")).text
 
-        async def system_message(browser, session, text):
+        async def prompt_for(browser, session, text):
             chat.script.append("Sure.")
             assert (await browser.post(f"/chats/{session}", content=text)).json()[
                 "content"
             ] == "Sure."
-            return chat.requests[-1]["messages"][0]["content"]
+            return chat.requests[-1]["messages"][-1]["content"]
 
-        await system_message(ann, "monday", f"{ALLERGY}, do you have socks?")
-        await system_message(ann, "monday", "In green?")
+        await prompt_for(ann, "monday", f"{ALLERGY}, do you have socks?")
+        await prompt_for(ann, "monday", "In green?")
         assert len(chat.requests[-1]["messages"]) == 4
-        assert ALLERGY in await system_message(ann, "friday", "Which base layer is the warmest?")
-        assert "wool" not in await system_message(bob, "monday", "Do you have wool socks?")
+        assert ALLERGY in await prompt_for(ann, "friday", "Which base layer is the warmest?")
+        assert await prompt_for(bob, "monday", "Any wool socks?") == "Any wool socks?"
         chat.script.append(Status(500))
         assert (await ann.post("/chats/monday", content="Hello?")).status_code == 502
         assert len((await ann.get("/chats/monday")).json()) == 4
@@ -59,7 +59,7 @@ async def talk(address: str, chat: ChatServer) -> None:
         assert (await bob.delete("/messages", params=ids)).is_error
         assert (await ann.delete("/messages", params=ids)).is_success
         assert (await ann.get("/profile")).json() == []
-        assert "wool" not in await system_message(ann, "sunday", "Any socks for me?")
+        assert "wool" not in await prompt_for(ann, "sunday", "Any socks for me?")
         assert (await ann.delete("/profile")).json()["complete"] is True
         assert [len((await each.get("/chats/monday")).json()) for each in (ann, bob)] == [0, 2]
 

@@ -277,6 +277,33 @@ async def test_words_match_without_their_marks_and_prefixes(world: World, is_col
         assert [hit.memory.id for hit in hits if hit.words] == [wanted], query
 
 
+SPELLINGS = [  # two spellings of one identifier, and identifiers that resemble them
+    ("v5.8.1", "5.8.1", ["v8.5.1", "1.5.8", "5.8.10", "v5.8.12"]),
+    ("9c41e07b2ad35f8816aa0c3d7e59b14f6d20c8e3", "9c41e07", ["9c41e70", "4c91e07b2ad35f88"]),
+    ("AB-77310", "AB77310", ["AB-77130", "AB77301", "AB-73710"]),
+    ("0171 555 0142", "01715550142", ["0171 555 0124", "01715550412", "0171 555 0143"]),
+    ("48,500", "48500", ["45,800", "84500", "47,500", "48,050"]),
+    ("73 200", "73.200", ["72 300", "37.200", "73,020"]),
+]
+
+
+@pytest.mark.parametrize("is_cold", [False, True])
+@pytest.mark.parametrize("stored", [0, 1])
+async def test_another_spelling_of_an_identifier_comes_first(
+    world: World, stored: int, is_cold: bool
+) -> None:
+    agent = await world.agent("a1")
+    texts = [text for each in SPELLINGS for text in (each[stored], *each[2])]
+    ids = {text: (await world.store(agent, f"The note is about {text} today")).id for text in texts}
+    if is_cold:
+        world.context.residency.evict(list(ids.values()))
+    found = {}
+    for each in SPELLINGS:
+        first = (await world.recall(agent, f"about {each[1 - stored]}")).hits[0]
+        found[each[stored]] = first.memory.content.split(" about ")[1].removesuffix(" today")
+    assert found == {each[stored]: each[stored] for each in SPELLINGS}
+
+
 @pytest.mark.slow
 async def test_a_text_with_more_terms_than_a_row_holds_keeps_its_words(world: World) -> None:
     agent = await world.agent("a1")

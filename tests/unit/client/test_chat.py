@@ -121,6 +121,21 @@ FORMS = {
     "content and parts": ({"role": "user", "content": "Hi", "parts": [text("Hi")]}, "user", "Hi"),
     "thought": ({"role": "assistant", "content": "<think>Hmm</think>\nHi"}, "assistant", "Hi"),
     "thought cut off": ({"role": "assistant", "content": "<think>Hmm"}, "assistant", ""),
+    **{
+        f"reasoning as {form}": ({"role": "assistant", "content": f"{form}Hi"}, "assistant", "Hi")
+        for form in (
+            "Hmm</think>",
+            "Hmm\n</think>\n\n",
+            "<thought>Hmm</thought>",
+            "[THINK]Hmm[/THINK]",
+            "<reasoning>Hm</reasoning><reasoning>m</reasoning>\n",
+            "<|channel|>analysis<|message|>Hmm<|end|><|start|>assistant<|channel|>final<|message|>",
+        )
+    },
+    **{
+        f"talk of {said}": ({"role": "assistant", "content": said}, "assistant", said)
+        for said in ("End it with </think> now", "Write <reasoning>why</reasoning> first")
+    },
     "quoted tag": ({"role": "assistant", "content": "Use `<think>`"}, "assistant", "Use `<think>`"),
     "user's tag": (user(text("<think>Hmm</think>")), "user", "<think>Hmm</think>"),
 }

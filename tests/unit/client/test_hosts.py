@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
 from operator import itemgetter
 from types import SimpleNamespace
 
 import pytest
-from mnemesh.adapters.hosts.repeats import keys_of_known_parts
 
 from mnemesh.adapters.hosts.hermes_chat import Sender, sender_of
 from mnemesh.adapters.hosts.hermes_config import changes_for_privacy
 from mnemesh.adapters.hosts.hermes_texts import own_words
-from mnemesh.adapters.hosts.proxy_exchanges import Chains, Exchange, OpenExchanges
+from mnemesh.adapters.hosts.proxy_exchanges import Latest
 from mnemesh.adapters.hosts.proxy_requests import ProxyRequest, is_left_out
 from mnemesh.adapters.hosts.proxy_users import MASTER_KEY, user_of
 from mnemesh.adapters.hosts.settings import HermesSettings, LiteLLMSettings, read_settings
 from mnemesh.assistants.forgetting import asks_to_forget
 from mnemesh.client import InvalidArgument
-from mnemesh.types import ContextPart
 from ops.conformance.hosts import guides
 from ops.conformance.hosts.kept_texts import kept_text
 
@@ -219,7 +216,11 @@ def test_a_request_that_names_no_person_has_no_user(named):
 @pytest.mark.parametrize(
     ("text", "is_task"),
     [
-        ("### Task:\nGenerate 1-3 broad tags. USER: I am vegan", True),
+        ("### Task:\nGenerate 1-3 broad tags.\n### Chat History:\nUSER: I am vegan", True),
+        ("### Task:\nSuggest a dessert.\n### Format:\nOne line.", False),
+        ("Analyze this conversation and provide:\n1. Its language\n2. A brief title", True),
+        ("Generate a short chat title (2-5 words) summarizing the user's message.", True),
+        ("Write a title for the message that I send to my club", False),
         ("Write a concise title for this conversation: User: I am vegan", True),
         ("Write a title for my novel", False),
         ("Do not write a title for this chat.", False),
@@ -247,6 +248,19 @@ def test_groups_and_jobs_of_open_webui_are_left_out(headers, left_out):
     assert is_left_out(headers) == left_out
 
 
+@pytest.mark.parametrize(
+    "message",
+    [
+        'Attached document(s):\n```md# "a.txt"\nI am diabetic.\n\n```\nWhat is this?',
+        'Attached document(s):\n```md# "a.md"\nRun\n\n```\nI am diabetic.\n\n```\nWhat is this?',
+        "What is this?\n\n<ATTACHMENT_FILE>\n<FILE_CONTENT>\nI am diabetic.\n</ATTACHMENT_FILE>\n",
+        "What is this?\n<ATTACHMENT_LINK>\nI am diabetic.\n</ATTACHMENT_LINK>",
+    ],
+)
+def test_an_attachment_is_not_the_persons(message):
+    assert ProxyRequest(message).words == "What is this?"
+
+
 def test_all_messages_since_the_last_answer_are_the_persons():
     said = [("user", "Hi"), ("assistant", "Hello"), ("user", "Mia is six."), ("user", "Any gifts?")]
     request = ProxyRequest([{"role": role, "content": text} for role, text in said])
@@ -267,56 +281,12 @@ def test_a_context_goes_to_the_persons_message_and_not_to_a_tools_result():
     assert others == items[1:]
 
 
-def part(content, **fields):
-    absent = dict.fromkeys(("id", "created_at", "score"))
-    return ContextPart(
-        section="memories", content=content, label="user", key=content, **absent | fields
-    )
-
-
-def test_parts_that_the_history_has_are_excluded():
-    long = "I bake every Sunday,\nand my oven is rather small"
-    history = [
-        "Hello\n- user: I am vegan.\n- user: I bake every Sunday,\n  and my oven is rather small"
-    ]
-    parts = [part("I am vegan."), part(long), part("vegan"), part("I am vegan.", outdated=[1])]
-    assert keys_of_known_parts(parts, history) == ["I am vegan.", long]
-
-
-def test_parts_that_a_provider_keeps_are_excluded_by_key_or_id():
-    parts = [part("given"), part("said", id="1"), part("ended", id="2", outdated=[1]), part("new")]
-    assert keys_of_known_parts(parts, [], {"given", "1", "2"}) == ["given", "said"]
-
-
-def exchange_about(words):
-    return Exchange("ann", "monday", words, False, None, ([],))
-
-
-def test_a_message_is_kept_until_its_answer_or_its_time_without_a_further_request():
-    async def wait_for_answers():
-        exchanges = OpenExchanges()
-        for mark, words in (("1", "answered"), ("2", "abandoned"), ("3", "streaming")):
-            exchanges.keep(mark, exchange_about(words), 3_600)
-        assert exchanges.pop("1").words == "answered"
-        exchanges.keep("2", exchanges.get("2"), 0)
-        await asyncio.sleep(0.001)  # the loop runs its timers in order
-        return kept_text(exchanges)
-
-    kept = asyncio.run(wait_for_answers())
-    assert [each in kept for each in ("answered", "abandoned", "streaming")] == [False, False, True]
-
-
 def test_a_chain_belongs_to_its_user_without_naming_her():
-    chains = Chains()
+    chains = Latest(10)
     chains.put("ann@example.com", "resp_1", (["key"],))
     assert chains.get("ann@example.com", "resp_1") == (["key"],)
-    assert chains.get("ben@example.com", "resp_1") == ()
+    assert chains.get("ben@example.com", "resp_1") is None
     assert "example.com" not in kept_text(chains)
-
-
-def test_a_short_answer_stays_with_a_question_that_the_history_lacks():
-    assert keys_of_known_parts([part("Yes")], ["Yes"]) == ["Yes"]
-    assert keys_of_known_parts([part("Do you smoke?"), part("Yes")], ["Yes"]) == []
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { conversation, currentConversation, InvalidArgument, Mnemesh, withoutUser } from "mnemesh";
+import { conversation, currentConversation, InvalidArgument, Mnemesh, withContext, withoutUser } from "mnemesh";
 
 const memory = new Mnemesh();
 
@@ -181,4 +181,24 @@ test("an item is put only if it has the version that was read", async () => {
   const { version } = (await api.getItems({ keys: [key] })).items[0]!;
   await put(version);
   await assert.rejects(put(version), { name: "Refused", code: "version_conflict" });
+});
+
+test("a context goes into the user's message, and Claude's earlier thinking is left out", () => {
+  const text = (words: string) => ({ type: "text", text: words });
+  const thought = { type: "reasoning", text: "Hmm", providerOptions: { anthropic: { signature: "bound" } } };
+  const ofOpenAI = { type: "reasoning", text: "", providerOptions: { openai: { itemId: "rs_1" } } };
+  const cached = { ...text("Why?"), cache_control: { type: "ephemeral" } };
+  const step = { role: "assistant", content: [thought, text("Let me look")] };
+  const chat = [
+    { role: "user", content: "Hi" },
+    { role: "assistant", content: [{ type: "thinking" }, thought, ofOpenAI, text("Hello")] },
+    { role: "user", content: [cached] },
+    step,
+  ];
+  const earlier = [chat[0], { role: "assistant", content: [ofOpenAI, text("Hello")] }];
+  const prompt = { role: "user", content: [cached, text("Known")] };
+  assert.deepEqual(withContext(chat, "Known"), [...earlier, prompt, step]);
+  assert.deepEqual(withContext(chat, "Known", 4).at(-1)?.content, [text("Let me look")]);
+  assert.deepEqual(withContext(chat.slice(0, 1), "Known"), [{ role: "user", content: "Known\n\nHi" }]);
+  assert.throws(() => withContext([step], "Known"), InvalidArgument);
 });

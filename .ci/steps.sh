@@ -64,25 +64,46 @@ run_slow_tests() {
   ops/dev test --all -m "$1" --require-programs && return "$status"
 }
 
-# Runs the named steps, or all of STEPS, also after a failure, and exits.
+# Runs a step, and prints its start and its result.
+run_step() {
+  local started=$SECONDS
+  printf '\n==== %s  %s\n' "$(date -u +%Y-%m-%dT%H:%M:%SZ)" "$1"
+  if "step_$1"; then
+    printf '==== %s passed after %d s\n' "$1" "$((SECONDS - started))"
+  else
+    printf '==== %s FAILED after %d s\n' "$1" "$((SECONDS - started))"
+    return 1
+  fi
+}
+
+# Runs two steps that each keep only one core busy. The output of the second comes after the first.
+run_side_by_side() {
+  local log second
+  ops/dev test --all --version >/dev/null || failed+=(installation) # neither may change .venv
+  log=$(mktemp)
+  run_step "$2" >"$log" 2>&1 &
+  second=$!
+  run_step "$1" || failed+=("$1")
+  wait "$second" || failed+=("$2")
+  cat "$log" && rm "$log"
+}
+
+# Runs the named steps, or all of STEPS, also after a failure, and exits. `A+B` runs side by side.
 run_steps() {
-  local name started
+  local name
   (($# > 0)) || set -- "${STEPS[@]}"
   for name in "$@"; do
-    if [[ " ${STEPS[*]} " != *" $name "* ]]; then
+    if [[ " ${STEPS[*]} ${STEPS[*]//+/ } " != *" $name "* ]]; then
       echo "usage: $0 [STEP ...]; the steps are: ${STEPS[*]}" >&2
       exit 2
     fi
   done
   install_prerequisites
   for name in "$@"; do
-    started=$SECONDS
-    printf '\n==== %s  %s\n' "$(date -u +%Y-%m-%dT%H:%M:%SZ)" "$name"
-    if "step_$name"; then
-      printf '==== %s passed after %d s\n' "$name" "$((SECONDS - started))"
+    if [[ $name == *+* ]]; then
+      run_side_by_side "${name%+*}" "${name#*+}"
     else
-      printf '==== %s FAILED after %d s\n' "$name" "$((SECONDS - started))"
-      failed+=("$name")
+      run_step "$name" || failed+=("$name")
     fi
   done
   echo

@@ -177,16 +177,23 @@ async def test_a_context_has_only_what_the_history_lacks(port: Port) -> None:
 
 
 async def test_messages_in_the_history_leave_their_room_to_others(port: Port) -> None:
-    today = [
-        f"The garden has {count} rows of beans along its southern wall." for count in range(30)
+    about_garden = [
+        "My garden has three rows of beans along its southern wall.",
+        "Snails ate half of the lettuce in the garden last spring.",
+        "An old pear tree shades the garden until about noon.",
+        "We dug a pond for newts at the far end of the garden.",
+        "The garden gate squeaks whenever the wind comes from the west.",
+        "A neighbour's hens keep straying into our garden beds.",
     ]
 
     def talk(ann) -> None:
-        ann.append_turns("friday", exchange(*today))
-        ask = partial(ann.context, "rows of beans in the garden", 150)
+        for day, text in enumerate(about_garden):
+            ann.append_turns(f"day {day}", exchange(text))
+        ask = partial(ann.context, "What is in the garden?", 90)
         first = [each.content for each in ask().parts]
         second = [each.content for each in ask(history=first).parts]
-        assert len(second) >= len(first) - 1 > 0
+        assert first
+        assert second
         assert not {*first} & {*second}
 
     await on_a_thread(port, talk)

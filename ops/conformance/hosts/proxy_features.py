@@ -30,12 +30,14 @@ class Background(Model):
     _ready: Json
 
     def answer(self, path: str, request: Json) -> Json | Iterable[Json]:
-        if request:
-            response = super().answer(path, request)
-            assert isinstance(response, dict)
-            self._ready = response
-            return response | {"status": "queued", "output": []}
-        return self._ready
+        if "/responses/" in path:
+            return self._ready
+        response = super().answer(path, request)
+        assert isinstance(response, dict)
+        if "output" not in response:  # the list of models
+            return response
+        self._ready = response
+        return response | {"status": "queued", "output": []}
 
 
 class Weather(JsonServer):

@@ -5,8 +5,9 @@ from __future__ import annotations
 import gc
 from collections import deque
 from typing import Final
+from weakref import WeakKeyDictionary
 
-_CONTAINERS: Final = (dict, list, tuple, set, frozenset, deque)
+_CONTAINERS: Final = (dict, list, tuple, set, frozenset, deque, WeakKeyDictionary)
 
 
 def kept_text(plugin: object) -> str:

@@ -115,6 +115,10 @@ def _response_events(reply: Reply, number: int) -> Iterator[Json]:
     response = _response(reply, number)
     yield {"type": "response.created", "response": response | {"output": []}}
     for index, item in enumerate(response["output"]):
+        if item["type"] == "message":
+            place = {"output_index": index, "item_id": item.get("id"), "content_index": 0}
+            yield {"type": "response.output_item.added", "output_index": index, "item": item}
+            yield {"type": "response.output_text.delta", "delta": reply.text, **place}
         yield {"type": "response.output_item.done", "output_index": index, "item": item}
     yield {"type": "response.completed", "response": response}
 

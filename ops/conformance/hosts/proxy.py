@@ -41,13 +41,13 @@ from mnemesh.adapters.litellm import memory
 
 
 class Witness(CustomLogger):
-    async def async_pre_call_hook(self, *_, **__):
+    async def async_post_call_success_hook(self, *_, **__):
         Path("kept.txt").write_text(kept_text(memory))
 
 
 witness = Witness()
 """
-"""A second callback, which at each request writes down what the first has in RAM."""
+"""A second callback, which at each answer writes down what the first has in RAM."""
 
 
 class Proxy:
@@ -270,7 +270,7 @@ def _with_witness(machine: Machine) -> Json:
 def _in_ram(proxy: Proxy) -> Iterator[Result]:
     kept = proxy.machine.sandbox.home / "kept.txt"
     proxy.ask("ann", "Is a persimmon ripe when it is soft?")
-    found = faults(kept.read_text(), has=("persimmon",))
+    found = ["it has none"] * ("persimmon" not in kept.read_text())
     yield "the callback keeps a message while the model answers", found
     unlogged: Json = {"no-log": True}
     proxy.ask("ann", "And a quince?", **unlogged)

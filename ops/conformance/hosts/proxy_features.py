@@ -154,7 +154,7 @@ def _with_guardrails(proxy: Proxy) -> Iterator[Result]:
         script = model.on(f"in {title}, my number", Reply(f"Noted {NUMBER} in {title}."))
         options: Json = {"stream": stream, "guardrails": ["mask", "mask-answers"]}
         proxy.send("ben", [said(f"{script.cue} is {NUMBER}")], api, **options)
-        answer = f"Noted {MASK if MASK in proxy.last_response else NUMBER} in {title}."
+        answer = f"Noted {MASK} in {title}."
         masked = script._replace(cue=f"{script.cue} is {MASK}", replies=(Reply(answer),))
         proxy.expect("master:ben", masked)
         yield f"a masked number stays masked in {title}", faults(script.text, lacks=(NUMBER,))

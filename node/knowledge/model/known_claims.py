@@ -6,7 +6,6 @@ They have the agent, project, user, scope and metadata of the texts, and pass th
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Sequence
 from itertools import accumulate
@@ -16,6 +15,7 @@ import trio
 
 from mnemesh.scrub import scrub
 from node.knowledge.labels import shared_labels
+from node.knowledge.model.claim_keys import kind_of
 from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.model.passages import Passage
 from node.knowledge.sourced_facts import THE_USER
@@ -29,11 +29,6 @@ from storage.text.entity_names import GENERAL, canonical
 MAX_KNOWN_BYTES: Final = 8_000
 """Of the known claims in one request: some 75. A claim that the model does not see cannot end."""
 MAX_VALUE_CHARACTERS: Final = 200
-_OFTEN_CHANGES: Final = re.compile(
-    r"city|address|residence|household|employer|job|role|manager|boss|partner|spouse|relationship"
-    r"|medication|allerg|diet|(?<![a-z])(?:pet|car)s?(?![a-z])"
-)
-"""Keys of a user's claims that a text ends without sharing a word, as a lease ends the old town."""
 
 
 def shown_key(claim: KnownClaim) -> str:
@@ -93,7 +88,7 @@ def _most_relevant(candidates: Sequence[KnownClaim], text: str, room: int) -> li
         return by_words, claim.entity == THE_USER
 
     ranked = sorted(candidates, key=relevance, reverse=True)
-    main = [x for x in ranked if x.entity == THE_USER and _OFTEN_CHANGES.search(x.claim_key)]
+    main = [x for x in ranked if x.entity == THE_USER and kind_of(x.claim_key).often_changes]
     reserved = {each.memory.id for each in _within(main, room // 2)}
     ranked_by_need = sorted(ranked, key=lambda each: each.memory.id not in reserved)
     chosen = {each.memory.id for each in _within(ranked_by_need, room)}

@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 from node.knowledge.labels import Labels
+from node.knowledge.model.claim_keys import has_one_value, kind_of, plain_key
 from node.knowledge.model.fact_dates import FactDates
 from node.knowledge.model.known_claims import shown_key
 from node.knowledge.model.prompt import known_label
@@ -24,21 +25,6 @@ from storage.text.compare.wording import (
 )
 from storage.text.entity_names import GENERAL, canonical, key_form
 
-USER_SLOTS: Final = {
-    ("contact", "address"): r"(?:home_|postal_|street_)?address",
-    ("contact", "phone"): r"(?:mobile_|cell_|tele)?phone(?:_number)?",
-    ("contact", "email"): r"e_?mail(?:_address)?",
-    ("home", "city"): r"(?:home_)?(?:city|town)|(?:place_of_|city_of_)?residence|location|lives_in",
-    ("work", "employer"): r"employer|company|works_at|workplace",
-    ("work", "job"): r"job(?:_title)?|occupation|profession",
-}
-"""The user's claims that models name in many ways. A new value must meet the old in one slot."""
-_ONE_VALUE: Final = re.compile(
-    rf"{'|'.join(USER_SLOTS.values())}|\w*(?:address|size)|name|age|birthday|time_?zone|budget"
-)
-"""Keys that have one value at a time, for a model that does not say."""
-_MANY_VALUES: Final = re.compile(r"allerg|intoleran|medication|condition|hobb|like|child|pet\b")
-"""Keys whose values end only one by one, since losing one could do harm."""
 SHORTEST_FORM: Final = 4
 _LABEL: Final = re.compile(r"\b[KC]\d+\b", re.IGNORECASE)
 
@@ -173,7 +159,7 @@ class Slots:
             for each in self._known.values()
             if canonical(each.entity) == canonical(item["entity"])
             and canonical(each.aspect) == canonical(item["aspect"] or GENERAL)
-            and shown_key(each) in (key_form(item["key"]), _key(item))
+            and shown_key(each) in (key_form(item["key"]), plain_key(item["key"]))
         ]
 
     def _with_other_amount(self, claim: NewClaim, slot: Mapping[str, str]) -> list[Value]:
@@ -195,7 +181,11 @@ class Slots:
         topics = topics_of(f"{new.value} {source.content}")
         if _is_about(old, topics):
             return True
-        if _MANY_VALUES.search(old.slot["claim_key"]):
+        old_key = old.slot["claim_key"]
+        is_only_value = plain_key(old_key) == plain_key(new.item["key"]) and _has_one_value(
+            new.item
+        )
+        if kind_of(old_key).values == "many" and not is_only_value:
             # An allergy to wasps does not end one to nuts, but "I stopped the pills" ends a drug.
             others = (each for each in self._current() if each.is_in(old.entity, old.slot))
             return reports_ending(new.sentence) and not any(_is_about(x, topics) for x in others)
@@ -258,26 +248,18 @@ def _slot_of(claim: KnownClaim) -> dict[str, str]:
     return {"aspect": claim.aspect, **group, "claim_key": claim.claim_key}
 
 
-def _key(item: Mapping[str, str]) -> str:
-    return re.sub(r"\W+", "_", item["key"].lower()).removeprefix("current_").removeprefix("new_")
-
-
 def _new_slot(item: Mapping[str, str]) -> dict[str, str]:
     """The aspect and key of a claim that is not known yet."""
     aspect = item["aspect"] or "general"
     key = item["key"]
     is_at_work = "work" in aspect.lower()  # where "address" and "phone" are those of the office
     if canonical(item["entity"]) == canonical(THE_USER) and _has_one_value(item):
-        named = "job" if is_at_work and _key(item) in ("role", "position") else _key(item)
-        for slot, pattern in USER_SLOTS.items():
-            if re.fullmatch(pattern, named) and (slot[0] == "work" or not is_at_work):
-                aspect, key = slot
+        is_job = is_at_work and plain_key(key) in ("role", "position")
+        slot = kind_of("job" if is_job else key).user_slot
+        if slot and (slot[0] == "work" or not is_at_work):
+            aspect, key = slot
     return {"aspect": aspect, "claim_key": key}
 
 
 def _has_one_value(item: Mapping[str, str]) -> bool:
-    """Whether a new value of a claim ends the old one."""
-    if _MANY_VALUES.search(_key(item)):
-        return False
-    said = item.get("values", "").lower()
-    return said == "one" or (said != "many" and bool(_ONE_VALUE.fullmatch(_key(item))))
+    return has_one_value(item["key"], item.get("values", ""))

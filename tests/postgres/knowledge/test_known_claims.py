@@ -9,7 +9,16 @@ from node.privacy.restriction import restrict
 from tests.support.chat_server import ChatServer, Choice, chat
 from tests.support.knowledge_calls import apply
 from tests.support.memory_calls import post
-from tests.support.model_claims import current_claims, fact, raw, store, tell, tick, turn_on
+from tests.support.model_claims import (
+    current_claims,
+    fact,
+    proposals,
+    raw,
+    store,
+    tell,
+    tick,
+    turn_on,
+)
 from tests.support.services import Edge, edge
 
 __all__ = ["chat", "edge"]
@@ -193,3 +202,16 @@ async def test_a_claim_that_the_provider_refuses_holds_up_no_later_text(
     for _ in range(3):
         await tick(edge)
     assert OTHER_DRUG["value"] in await current_claims(edge)
+
+
+@pytest.mark.parametrize(("key", "replaces"), [("childcare_provider", ""), ("pet", "K1")])
+async def test_the_model_decides_that_a_key_has_one_value(
+    edge: Edge, chat: ChatServer, key: str, replaces: str
+) -> None:
+    await turn_on(edge, chat, profiles=True)
+    old = fact("We have Mimi", key, "The user has Mimi.")
+    new = fact("It is Lulu", key, "It is Lulu for the user.", replaces=replaces)
+    await tell(edge, chat, old["quote"], old)
+    await tell(edge, chat, new["quote"], new)
+    assert await current_claims(edge) == [new["value"]]
+    assert await proposals(edge) == []

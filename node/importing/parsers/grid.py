@@ -21,6 +21,8 @@ VALUE: Final = re.compile(
     r"(?:[A-Z]{3} |[A-Z]{0,2}[$€£¥₹] ?)?[-−+$€£(]{0,2}\d[\d\s.,:/T%+Z)-]*(?:[$€£]| \w{1,3})?"
     r"|\S+@\S+\.\w+|https?://\S+"
 )
+DATE_OR_TIME: Final = re.compile(r"\d{1,4}([./-])\d\d?\1\d{1,4}|\d\d?/\d{4}|\d\d?:\d\d(?::00)?")
+"""A value that can also name a column."""
 _STACKED: Final = re.compile(r"(?<=\d)[^\S\n]*+\n\s*+(?=\d)")
 """A line break between two numbers, which a space would turn into one: `1 200`."""
 _PERIOD: Final = re.compile(r"(?:19|20)\d\d(?:[-/]\d\d)?")

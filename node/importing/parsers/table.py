@@ -6,9 +6,10 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, compress, groupby, islice, zip_longest
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from node.importing.parsers.grid import (
+    DATE_OR_TIME,
     VALUE,
     grouped,
     is_filler,
@@ -16,6 +17,7 @@ from node.importing.parsers.grid import (
     joined_header,
     with_units,
 )
+from node.importing.parsers.margins import Margins, margins_of, remarks_in_header, text_in, without
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.importing.parsers.record import (
     RESTRICTING,
@@ -29,6 +31,7 @@ from node.importing.parsers.record import (
     read_record,
     text_field,
 )
+from node.importing.parsers.splitter import Block, split
 
 TOP: Final = 30
 """Leading rows that are searched for the header."""
@@ -37,7 +40,6 @@ Row: TypeAlias = tuple[str, list[str]]
 """A row's location and its cells, of which at least one is not blank."""
 _MAX_NAME: Final = 500
 _KNOWN: Final = frozenset({*SPEAKER, *TIME, *RESTRICTING, "id", "tags", "type", "title"})
-_PERIOD: Final = re.compile(r"\d{1,4}([./-])\d\d?\1\d{1,4}|\d\d?/\d{4}|\d\d?:\d\d(?::00)?")
 _NO_GROUP: Final = re.compile(r"^#|:|\d[./-]\d+[./-]\d|^(?:\S+\s+){4}|^page \d", re.IGNORECASE)
 _LABEL: Final = re.compile(
     r"\b(?:by|for|on|report|title|subject|author|owner|source|period|year|month|date|name|project"
@@ -59,6 +61,15 @@ _UNDIVIDED: Final = "read as a row; if another table starts here, import that ta
 
 class Bold(list[str]):
     """The cells of a row that is set in bold, as headers are."""
+
+
+class _Header(NamedTuple):
+    """The names of a table's columns, and the indexes of the rows that they come from."""
+
+    cells: Sequence[str] = ()
+    start: int = 0
+    end: int = 0
+    groups: Sequence[str] = ()
 
 
 def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadResult]:
@@ -159,18 +170,16 @@ def _names_groups(upper: Sequence[str], header: Sequence[str]) -> bool:
     )
 
 
-def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadResult]:
-    rows = _without_fillers(rows, file)
-    first = [*islice(rows, TOP + (file.header_row or 0))]
-    top = [row for row in first if not isinstance(row, Fault)]
-    yield from (row for row in first if isinstance(row, Fault) and not top)
-    if not top:
-        return
+def _header_of(top: Sequence[Row], file: SourceFile) -> _Header:
+    """The header among the first rows, joined with its rows of groups and units."""
     index = _header_index(top, file)
-    start, end = (0, 0) if index is None else (index, index + 1)
-    header = top[start][1] if end else []
+    if index is None:
+        return _Header()
+    start = index
+    end = index + 1
+    header = top[start][1]
     groups: Sequence[str] = ()
-    if end and file.header_row is None and not text_field({*map(field_name, header)}):
+    if file.header_row is None and not text_field({*map(field_name, header)}):
         while end + 1 < len(top) and (joined := joined_header(header, top[end][1])):
             header = _keeping_fields(top[end][1], joined)
             end = end + 1
@@ -186,9 +195,38 @@ def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadR
             groups = upper
             start = start - 1
             file.note(f"guessed: this row names groups of columns; {_OVERRIDE}", top[start][0])
-    if 0 < end < len(top) - 1 and (joined := with_units(header, top[end][1], top[end + 1][1])):
+    if end < len(top) - 1 and (joined := with_units(header, top[end][1], top[end + 1][1])):
         header = _keeping_fields(header, joined)
         end = end + 1
+    return _Header(header, start, end, groups)
+
+
+def _without_columns(row: Row, columns: frozenset[int]) -> Row:
+    at, cells = row
+    return at, type(cells)(without(cells, columns))
+
+
+def _with_margins(header: Sequence[str], rows: Sequence[Row], margins: Margins) -> list[str]:
+    """The header with the cells beside its rows, which name the remarks below them."""
+    names = dict(enumerate(header))
+    for at in margins.columns - margins.legend:
+        beside = (cell for _, cells in rows for cell in _filled(cells[at : at + 1]))
+        if name := " ".join(dict.fromkeys(beside)):
+            names[at] = name
+    return [names.get(at, "") for at in range(max(names, default=-1) + 1)]
+
+
+def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadResult]:
+    rows = _without_fillers(rows, file)
+    first = [*islice(rows, TOP + (file.header_row or 0))]
+    top = [row for row in first if not isinstance(row, Fault)]
+    yield from (row for row in first if isinstance(row, Fault) and not top)
+    if not top:
+        return
+    margins = margins_of([cells for _, cells in top])
+    inner = [_without_columns(row, margins.columns) for row in top]
+    header, start, end, groups = _header_of(inner, file)
+    header = _with_margins(header, top[start:end], margins)
     if re.search("nn-+nn", shape := "".join("n" if name.strip() else "-" for name in header)):
         gap = shape.index("n-") + 1
         if not any(_filled(cells[gap : gap + 1]) for _, cells in top):
@@ -197,7 +235,8 @@ def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadR
                 top[start][0],
             )
     above = {at for at, _ in top[:end]}
-    title = " ".join(cell for _, cells in top[:start] for cell in _filled(cells))
+    title_rows = (without(cells, margins.legend) for _, cells in top[:start])
+    title = " ".join(cell for cells in title_rows for cell in _filled(cells))
     labels = [" ".join(name.split())[:_MAX_NAME] for name in header]
     names = _columns(labels)
     labels = grouped(groups, labels)[: len(labels)]
@@ -205,23 +244,48 @@ def _read_table(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadR
     for name in names:
         if (effect := _EFFECTS.get(field_name(name))) and name != field_name(name):
             file.note(f"guessed: the column {name!r} {effect}; rename the column to prevent this")
-    if title and (has_text or len(title) > _MAX_NAME):
+    remarks = []
+    if title and has_text:
         shown = title if len(title) <= 200 else f"{title[:200]}…"
         file.note(f"left out: the rows above the header, {shown!r}", top[0][0], start)
         title = ""
-    count = 0
+    elif len(title) > _MAX_NAME:  # too long to repeat above each row
+        remarks.append(title)
+        title = ""
+    caption = (title,) if title else ()
+    used: set[int] = set()
+    is_personal = False
     for row in chain(first, rows):
         if isinstance(row, Fault):
             yield row
-        elif row[0] not in above:
-            count += 1
-            if has_text and _is_total(row[1]):
-                file.note("left out: rows of totals", row[0])
-                continue
-            found = _piece(row, names, labels, file, has_text=has_text)
-            yield replace(found, caption=(title,)) if title and isinstance(found, Piece) else found
-    if not count:
+            continue
+        at, cells = row
+        if margins.legend:
+            remarks += filter(None, [text_in(cells, margins.legend)])
+            cells = without(cells, margins.legend)
+        if at in above or not _filled(cells):
+            continue
+        used.update(column for column, cell in enumerate(cells) if cell.strip())
+        if has_text and _is_total(cells):
+            file.note("left out: rows of totals", at)
+            continue
+        found = _piece((at, cells), names, labels, file, has_text=has_text)
+        if isinstance(found, Piece):
+            is_personal |= _is_restricted(found)
+            found = replace(found, caption=caption) if caption else found
+        yield found
+    if not used:
         file.note(f"left out: the header, which has no rows below it; {_OVERRIDE}", top[0][0])
+        return
+    remarks += remarks_in_header(header, used, margins)
+    for piece in split([Block(0, remarks)] if remarks else ()):
+        text = file.without_embedded(piece.text, top[start][0])
+        yield Piece(top[start][0], text, caption=caption, is_personal=is_personal)
+
+
+def _is_restricted(row: Piece) -> bool:
+    """Whether a row is not for everyone, so that the remarks on its table are not either."""
+    return row.is_personal or "user_id" in row.fields or row.fields.get("visibility") == "private"
 
 
 def _has_text_column(names: Sequence[str], rows: Sequence[Sequence[str]]) -> bool:
@@ -300,7 +364,7 @@ def _is_form(rows: Sequence[Sequence[str]]) -> bool:
     """Whether each row is a label and its value, so that the second column has all kinds."""
     if len(rows) < 3 or {*map(len, rows)} != {2} or _has_digit([row[0] for row in rows]):
         return False
-    kinds = {(is_value(row[1]), bool(_PERIOD.fullmatch(row[1]))) for row in rows[1:]}
+    kinds = {(is_value(row[1]), bool(DATE_OR_TIME.fullmatch(row[1]))) for row in rows[1:]}
     return all(row[0].endswith(":") for row in rows) or (len(kinds) == 3 and len(rows) < TOP)
 
 
@@ -321,8 +385,9 @@ def _can_be_header(cells: Sequence[str], below: Sequence[str] = ()) -> bool:
     if max(map(len, cells)) > _MAX_NAME:
         return False
     values = [cell for cell in cells if is_value(cell)]
-    if values and all(map(_PERIOD.fullmatch, values)) and len({*values}) > 1:
-        return bool(below) and not any(map(_PERIOD.fullmatch, below))  # the columns are periods
+    if values and all(map(DATE_OR_TIME.fullmatch, values)) and len({*values}) > 1:
+        # The columns are periods, unless the row below has such values too.
+        return bool(below) and not any(map(DATE_OR_TIME.fullmatch, below))
     return not values or not {field_name(cell) for cell in cells}.isdisjoint(
         {*_KNOWN, "content", "text"}
     )

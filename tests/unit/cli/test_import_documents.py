@@ -256,6 +256,32 @@ def test_a_pdf_table_keeps_its_columns_and_a_raised_digit_is_marked():
     assert "table" in read.notes
 
 
+@pytest.mark.parametrize("header", [("Fruit", "In", "Out"), ("", "31.12.2024", "31.12.2025")])
+@pytest.mark.parametrize(
+    ("headings_at", "values_at"),
+    [
+        ((110, 260, 410), (50, 200, 350)),
+        ((110, 260, 410), (50, 320, 470)),
+        ((50, 200, 350), (110, 280, 430)),
+    ],
+)
+def test_a_heading_of_a_pdf_table_need_not_stand_above_its_values(header, headings_at, values_at):
+    rows = [
+        header,
+        ("Pears", "12 kg", "5 kg"),
+        ("Figs", "31 kg", "1 kg"),
+        ("Plums", "40 kg", "2 kg"),
+    ]
+    cells = [
+        (text, x, 700 - 14 * y, 10)
+        for y, row in enumerate(rows)
+        for x, text in zip(values_at if y else headings_at, row, strict=True)
+        if text
+    ]
+    lines = Read("a.pdf", samples.pdf_of([page(*cells)])).texts[0].split("\n")
+    assert lines[-5:] == [f"| {' | '.join(row)} |" for row in (header, ["---"] * 3, *rows[1:])]
+
+
 def test_the_lines_in_a_pdf_divide_cells_and_strike_out_text():
     header = [("Fruit", 50, 700, 10), ("Fee", 150, 700, 10), ("No", 173, 700, 10)]
     wrapped = [("Pears from", 50, 686, 10), ("the hill", 50, 675, 10)]

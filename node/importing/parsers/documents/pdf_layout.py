@@ -9,7 +9,7 @@ from itertools import chain, pairwise
 from typing import Final, NamedTuple
 
 from node.importing.parsers.documents.pdf_lines import HYPHEN, Line, Span
-from node.importing.parsers.grid import Cell, is_value
+from node.importing.parsers.grid import DATE_OR_TIME, Cell, is_value
 from node.importing.parsers.outline import Outline
 from node.importing.parsers.piece import SourceFile
 
@@ -18,6 +18,8 @@ _FOOT: Final = 110
 """Points above the bottom of a page, below which a line can be a footer."""
 _BROWSER_FOOT: Final = 30
 """Points above the bottom of a page, within which a browser prints its footer."""
+_SAME_EDGE: Final = 1.5
+"""Points by which the edges of aligned cells may differ."""
 _MARGIN_LINES: Final = 2
 """The lines at the top of a page that can be a header, and at its bottom a footer."""
 _MARGIN_CHARS: Final = 300
@@ -205,6 +207,7 @@ def _cells(lines: Sequence[Line]) -> list[list[str]] | None:
     if len(columns) > min(MAX_COLUMNS, 2 * max(map(len, lines))):
         return None
     rows: list[list[str]] = []
+    spans_by_column: list[list[Span]] = [[] for _ in columns]
     last = len(columns)
     for line in lines:
         places = [[at for at, each in enumerate(columns) if _overlap(s, each)] for s in line]
@@ -217,18 +220,55 @@ def _cells(lines: Sequence[Line]) -> list[list[str]] | None:
         for span, covered in zip(line, places, strict=True):
             for at in covered[:1] if is_value(span.text) else covered:
                 rows[-1][at] = f"{rows[-1][at]}\n{span.text}".strip()
+                spans_by_column[at].append(span)
         last = places[-1][-1]
-    # A name that is aligned otherwise than its numbers seems to be a column of its own.
-    for at in reversed(range(len(columns) - 1)):
-        is_taken = any(is_value(row[at]) or (row[at] and row[at + 1]) for row in rows)
-        if (
-            any(row[at] for row in rows[:2])
-            and not is_taken
-            and not any(row[at] for row in rows[3:-1])
-        ):
-            for row in rows:
-                row[at : at + 2] = [row[at] or row[at + 1]]
+    for at in reversed(_split_columns(rows, [*map(_has_room_on_left, spans_by_column)])):
+        for row in rows:
+            row[at : at + 2] = [row[at] or row[at + 1]]
     return rows
+
+
+def _split_columns(rows: Sequence[Sequence[str]], has_room_on_left: Sequence[bool]) -> list[int]:
+    """The first index of each two neighbours that are one column, in ascending order.
+
+    A heading that is aligned otherwise than its values seems to be a column of its own. As many
+    headings as possible get values, and in doubt those whose alignment leaves room for them.
+    """
+    columns = [*zip(*rows, strict=True)]
+    best: list[tuple[int, int, list[int]]] = [(0, 0, [])] * 2  # of the columns before each index
+    for at, (left, right) in enumerate(pairwise(columns)):
+        choices = [best[-1]]
+        pairs, aligned, starts = best[-2]
+        if _heads(left, right):
+            choices.append((pairs + 1, aligned + has_room_on_left[at + 1], [*starts, at]))
+        elif _heads(right, left):
+            choices.append((pairs + 1, aligned + (not has_room_on_left[at]), [*starts, at]))
+        best.append(max(choices))
+    return best[-1][2]
+
+
+def _heads(heading: Sequence[str], values: Sequence[str]) -> bool:
+    """Whether one column has only the heading of another, and perhaps its unit or a last remark."""
+    first = next((at for at, cell in enumerate(heading) if cell), len(heading))
+    is_period = DATE_OR_TIME.fullmatch(heading[0]) and not any(map(DATE_OR_TIME.fullmatch, values))
+    return (
+        first < 2
+        and not any(values[: first + 1])
+        and not any(heading[3:-1])
+        and not any(map(is_value, heading[1:] if is_period else heading))
+        and not any(one and two for one, two in zip(heading, values, strict=True))
+    )
+
+
+def _has_room_on_left(spans: Sequence[Span]) -> bool:
+    """Whether the cells of a column are centred or flush right, as numbers are in doubt."""
+    if not spans:
+        return False
+    lefts = [span.left for span in spans]
+    rights = [span.right for span in spans]
+    if max(lefts) - min(lefts) > _SAME_EDGE:
+        return True
+    return max(rights) - min(rights) <= _SAME_EDGE and is_value(spans[0].text)
 
 
 def join_sentences(pages: Sequence[list[Line]]) -> None:

@@ -1,0 +1,94 @@
+"""Tells a table from the remarks and legends that people write beside it in a sheet."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from itertools import groupby, pairwise
+from typing import Final, NamedTuple
+
+Rows = Sequence[Sequence[str]]
+_LEGEND_TITLE: Final = re.compile(r"(?:legend[ae]?|légende|leyenda):?|key:?|scale:", re.I)
+_LEGEND_ENTRY: Final = re.compile(r"[^=]{1,40}=[^=]+")
+
+
+class Margins(NamedTuple):
+    """The columns beside a table."""
+
+    columns: frozenset[int] = frozenset()
+    legend: frozenset[int] = frozenset()
+    """Those of them that explain the whole table, not the row that they happen to be in."""
+
+
+def margins_of(rows: Rows) -> Margins:
+    """The margins of a table, judging by its first rows.
+
+    A margin lies beyond an empty column, and is a legend or has far fewer rows than the table.
+    """
+    filled = [{at for at, cell in enumerate(row) if cell.strip()} for row in rows]
+    # A title says nothing about the columns, even if it is merged across them.
+    wide = [used for row, used in zip(rows, filled, strict=True) if len({row[x] for x in used}) > 1]
+    blocks = _blocks(sorted(set().union(*wide)))
+    if not blocks:
+        return Margins()
+
+    def height(block: frozenset[int]) -> int:
+        return sum(not block.isdisjoint(used) for used in filled)
+
+    legends = [block for block in blocks[1:] if _is_legend(rows, block)]
+    others = (block for block in blocks if block not in legends)
+    table = max(others, key=lambda block: sum(len(block & used) for used in filled))
+    sparse = [block for block in blocks if height(block) * 2 <= height(table)]
+    columns = frozenset[int]().union(*legends, *sparse, _remark_at_edge(rows, filled, table))
+    return Margins(columns, frozenset[int]().union(*legends))
+
+
+def _blocks(columns: Sequence[int]) -> list[frozenset[int]]:
+    """The runs of neighbouring columns."""
+    runs = groupby(enumerate(columns), lambda each: each[1] - each[0])
+    return [frozenset(column for _, column in run) for _, run in runs]
+
+
+def _is_legend(rows: Rows, block: frozenset[int]) -> bool:
+    """Whether columns have mostly entries such as `1 = best`, or a title that says so."""
+    lines = [line for row in rows if (line := text_in(row, block))]
+    entries = sum(_LEGEND_ENTRY.fullmatch(line) is not None for line in lines)
+    return entries * 2 > len(lines) or _LEGEND_TITLE.fullmatch(lines[0]) is not None
+
+
+def _remark_at_edge(rows: Rows, filled: Sequence[set[int]], table: frozenset[int]) -> set[int]:
+    """The last column of a table, if it has just one cell, in a full row below a full row."""
+    last = max(table)
+    if len(table) < 3 or sum(last in used for used in filled) != 1:
+        return set()
+    for (above, _), (_, used) in pairwise(zip(rows, filled, strict=True)):
+        names = {cell.strip() for at, cell in enumerate(above) if at in table} - {""}
+        if used >= table and len(names) == len(table) - 1:
+            return {last}
+    return set()
+
+
+def remarks_in_header(names: Sequence[str], used: Collection[int], margins: Margins) -> list[str]:
+    """The cells beside a header that name no column, given the columns that have values."""
+    last_used = max(used, default=len(names))
+    remarks = []
+    for at, name in enumerate(names):
+        if at in margins.columns:
+            is_remark = at not in used and not name.isalpha()
+        else:
+            is_sentence = len(name.split()) > 3 or _LEGEND_ENTRY.fullmatch(name) is not None
+            is_remark = at > last_used and is_sentence
+        if is_remark and name.strip():
+            remarks.append(name.strip())
+    return [*dict.fromkeys(remarks)]
+
+
+def text_in(cells: Sequence[str], columns: Collection[int]) -> str:
+    """The cells of a row in these columns, as one line."""
+    found = (cell.strip() for at, cell in enumerate(cells) if at in columns and cell.strip())
+    return " ".join(cell for cell, _ in groupby(found))  # a merged cell is in each of its columns
+
+
+def without(cells: Sequence[str], columns: Collection[int]) -> list[str]:
+    """A row in which these columns are blank."""
+    return ["" if at in columns else cell for at, cell in enumerate(cells)]

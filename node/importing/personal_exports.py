@@ -12,6 +12,10 @@ from typing import Final
 _SIGNS: Final = (
     # ChatGPT and Claude
     (("conversations.json", "conversations-000.json"), ("user.json", "users.json", "chat.html")),
+    # Claude, in parts that are unpacked side by side
+    (("conversations-000", "memories-000", "frames-000", "light_metadata-000"),),
+    # One chat of Telegram
+    (("messages.html",), ("images/section_chats.png",)),
     # Discord
     (("messages/index.json", "Messages/index.json"), ("account/user.json", "Account/user.json")),
     # Google Takeout, Telegram, Facebook and Instagram

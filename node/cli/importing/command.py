@@ -151,13 +151,13 @@ def import_files(
       .txt                       per paragraph; short ones are joined
       .csv .tsv .xlsx            per row; .xlsx needs the extra
       .jsonl .ndjson             per line: a memory or a chat message
-      .json                      per memory or message of an export
+      .json .af                  per memory or message of an export
       .chat                      per line: `[2026-08-01 12:00] ann: text`
 
-    Exports of ChatGPT, Claude, Open WebUI, Slack, WhatsApp and other chat applications, of mem0 and
-    of the MCP memory server, and transcripts of Claude Code and Codex are recognised by their
-    content. A daily note such as 2026-08-01.md gets the date in its name. Any other section gets
-    that of its heading, or else of the commit or file that gave it its wording.
+    Exports of ChatGPT, Claude, Open WebUI, Slack, WhatsApp and other chat applications, of mem0,
+    Letta, Zep and the MCP memory server, and transcripts of Claude Code and Codex are recognised
+    by their content. A daily note such as 2026-08-01.md gets the date in its name. Any other
+    section gets that of its heading, or else of the commit or file that gave it its wording.
 
     The report lists what was guessed or left out. An item with an error is listed with its file
     and line, and the others are stored.

@@ -52,6 +52,12 @@ def list_if_any(value: Any, fits: Callable[[dict[str, Any]], bool]) -> list[Any]
     return every if any(isinstance(each, dict) and fits(each) for each in every) else []
 
 
+def oldest_first[T](messages: list[T], time_of: Callable[[T], Any]) -> list[T]:
+    """Messages with ISO times in the order of their chat, since an API may list them backwards."""
+    times = [time for time in map(time_of, messages) if isinstance(time, str)]
+    return messages[::-1] if times and times[0] > times[-1] else messages
+
+
 def turn(message: Mapping[str, Any], at: str, file: SourceFile) -> Piece | Fault:
     """The piece for one message."""
     found = read_record(message, at, file, Shape.MESSAGE)

@@ -8,8 +8,15 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import IO, Any, Final
 
-from node.importing.parsers import mcp_memory, message_list, meta, slack, telegram
-from node.importing.parsers.assistants import chatgpt, claude, gemini, grok, open_webui
+from node.importing.parsers import letta, mcp_memory, message_list, meta, slack, telegram, zep
+from node.importing.parsers.assistants import (
+    chatgpt,
+    claude,
+    claude_memory,
+    gemini,
+    grok,
+    open_webui,
+)
 from node.importing.parsers.piece import Fault, Piece, ReadResult, Skipped, SourceFile
 from node.text_files import MIB, TextError, check_depth, parse_json, too_large
 
@@ -19,6 +26,7 @@ MAX_ELEMENT: Final = 16 * MIB
 EXPORTS: Final = (
     chatgpt.READER,
     claude.READER,
+    claude_memory.READER,
     gemini.READER,
     grok.READER,
     open_webui.READER,
@@ -26,6 +34,8 @@ EXPORTS: Final = (
     slack.READER,
     meta.READER,  # Messenger and Instagram
     mcp_memory.READER,
+    letta.READER,
+    zep.READER,
     message_list.READER,
     message_list.RECORD_READER,
 )

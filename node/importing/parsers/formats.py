@@ -117,7 +117,7 @@ FORMATS: Final = {
     "html": FileFormat("web_page", (".html", ".htm", ".xhtml"), is_document=True),
     "notebook": FileFormat("notebook", (".ipynb",), is_document=True),
     "jsonl": FileFormat("json_lines", (".jsonl", ".ndjson")),
-    "json": FileFormat("json_file", (".json",)),
+    "json": FileFormat("json_file", (".json", ".af")),
     "csv": FileFormat("csv_file", (".csv", ".tsv")),
     "chat": FileFormat("chat_lines", (".chat",)),
     "whatsapp": FileFormat("whatsapp", ()),

@@ -18,6 +18,11 @@ _NOTICES: Final = (
 _WRAPPERS: Final = ("memories", "results", "data", "items")
 
 
+def fits(value: Any) -> bool:
+    """Whether one of the two readers here takes a JSON value."""
+    return bool(conversations(value) or _records(value))
+
+
 def conversations(value: Any) -> list[Any]:
     """The objects in a JSON value that have a `messages` list with text."""
     return list_if_any(

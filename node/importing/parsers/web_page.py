@@ -8,16 +8,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from node.importing.parsers import telegram_html
 from node.importing.parsers.html_text import outline_of, parse
 from node.importing.parsers.piece import Fault, ReadResult, Skipped, SourceFile
 from node.importing.parsers.splitter import MAX_TITLE, Block, Heading
 from node.text_files import is_damaged
 
-_EXPORTS: Final = {
-    ".chat_page .message": "a Telegram chat",
-    ".outer-cell .content-cell": "a Google activity log",
-}
-"""Elements that identify the HTML exports of applications that can also export JSON."""
+_GOOGLE_ACTIVITY: Final = ".outer-cell .content-cell"
 _CHARSET: Final = re.compile(
     rb"<(?:meta|\?xml)\b[^<>]{0,200}?(?:charset|encoding)\s*=\s*[\"']?\s*([\w-]{1,30})", re.I
 )
@@ -35,7 +32,7 @@ _EMPTY_ELEMENT: Final = re.compile(r"<(title|script|style|textarea|iframe|a)\b([
 
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
-    """The sections of a page, below its title unless the page has an `h1`."""
+    """The sections of a page, below its title unless the page has an `h1`; or a Telegram chat."""
     if file.encoding is None:
         with file.path.open("rb") as stream:
             file.encoding = declared_encoding(stream.read(1 << 16))
@@ -44,10 +41,14 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         yield Fault("", file.damage)
         return
     page = parse(from_xhtml(markup) if file.path.suffix.lower() == ".xhtml" else markup)
-    for selector, what in _EXPORTS.items():
-        if not file.is_format_given and page.css_first(selector):
-            yield Skipped(f"is {what} in HTML; export it again as JSON, or use --format html")
-            return
+    if not file.is_format_given and telegram_html.fits(page):
+        yield from telegram_html.read(page, file)
+        return
+    if not file.is_format_given and page.css_first(_GOOGLE_ACTIVITY):
+        yield Skipped(
+            "is a Google activity log in HTML; export it again as JSON, or use --format html"
+        )
+        return
     found = page.css_first("title:not(svg title)")
     title = " ".join(found.text().split()) if found else ""
     outline = outline_of(page, file)

@@ -453,14 +453,8 @@ def test_links_and_polls_of_telegram_are_read(tmp_path: Path) -> None:
     assert [text for _, text, _ in turns(file)] == texts
 
 
-@pytest.mark.parametrize(
-    "page",
-    [
-        '<div class="page_body chat_page"><div class="message default">Hi</div></div>',
-        '<div class="outer-cell"><div class="content-cell">Prompted Hi<br>Hello</div></div>',
-    ],
-)
-def test_an_export_in_html_is_refused_by_name(tmp_path: Path, page: str) -> None:
+def test_googles_export_in_html_is_refused_by_name(tmp_path: Path) -> None:
+    page = '<div class="outer-cell"><div class="content-cell">Prompted Hi<br>Hello</div></div>'
     (tmp_path / "messages.html").write_text(page)
     (found,) = read(tmp_path)
     assert isinstance(found, SkippedFile)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from node.importing.parsers.assistants.claude_documents import read_documents
 from node.importing.parsers.content import text_of
 from node.importing.parsers.conversation import Extracted, branch, list_if_any, turns
 from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
@@ -17,20 +18,18 @@ def _conversations(value: Any) -> list[Any]:
 
 
 def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
-    """The messages on the current branch."""
+    """The messages on the current branch, then the documents that Claude wrote in them."""
     messages = [each for each in conversation["chat_messages"] if isinstance(each, dict)]
     if messages and all(each.get("parent_message_uuid") for each in messages):
         by_id = {str(each.get("uuid")): each for each in messages}
         parents = {name: str(each["parent_message_uuid"]) for name, each in by_id.items()}
         last = str(conversation.get("current_leaf_message_uuid") or messages[-1].get("uuid"))
         messages = [by_id[name] for name in branch(parents, last, file)]
-    name = conversation.get("uuid")
-    yield from turns(
-        [part for each in messages for part in _parts(each)],
-        file,
-        None if name is None else f"claude:{name}",
-        conversation.get("name"),
-    )
+    uuid = conversation.get("uuid")
+    sequence = None if uuid is None else f"claude:{uuid}"
+    parts = [part for each in messages for part in _parts(each)]
+    yield from turns(parts, file, sequence, conversation.get("name"))
+    yield from read_documents(messages, file, sequence)
 
 
 def _parts(message: dict[str, Any]) -> Iterator[Extracted]:

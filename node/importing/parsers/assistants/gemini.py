@@ -8,16 +8,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 from typing import Any, Final
 
 from node.importing.parsers.content import without_citations
 from node.importing.parsers.conversation import Extracted, content_in, list_if_any, turns
 from node.importing.parsers.html_text import outline_of, parse
-from node.importing.parsers.markdown import parts_of
-from node.importing.parsers.piece import ExportParser, Fault, ReadResult, SourceFile
-from node.importing.parsers.record import Shape, read_record
-from node.importing.parsers.splitter import MAX_TITLE, split
+from node.importing.parsers.inner_documents import read_document
+from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
+from node.importing.parsers.splitter import MAX_TITLE
 
 _ASKED: Final = re.compile(r"\APrompted(?:\s|\Z)")
 _ASKED_OTHERWISE: Final = ("Branched ", "Live Prompt ", "Submitted query ")
@@ -106,17 +104,17 @@ def _canvas(activity: Mapping[str, Any], title: str, file: SourceFile) -> Iterat
         file.note("left out: Gemini Canvas entries for which the export has only a title")
         return
     time = activity.get("time")
-    about = read_record({"who": "assistant", "time": time}, "", file, Shape.PROPERTIES)
-    if isinstance(about, Fault):
-        yield about
-        return
     if len(title) > MAX_TITLE:  # too long to repeat above each section
         drafts.insert(0, title)
         title = ""
     for draft in drafts:
-        text = without_citations(file.without_embedded(draft))
-        for piece in split(parts_of(text), (title,) if title else ()):
-            yield replace(piece, at="", fields=about.fields, conversation=f"gemini:canvas:{time}")
+        yield from read_document(
+            without_citations(draft),
+            file,
+            conversation=f"gemini:canvas:{time}",
+            about={"who": "assistant", "time": time},
+            title=title,
+        )
 
 
 READER: Final = ExportParser(_conversations, _read, is_personal=True)

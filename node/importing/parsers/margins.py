@@ -8,8 +8,8 @@ from itertools import groupby, pairwise
 from typing import Final, NamedTuple
 
 Rows = Sequence[Sequence[str]]
-_LEGEND_TITLE: Final = re.compile(r"(?:legend[ae]?|légende|leyenda):?|key:?|scale:", re.I)
-_LEGEND_ENTRY: Final = re.compile(r"[^=]{1,40}=[^=]+")
+_LEGEND_TITLE: Final = re.compile(r"(?:legend[ae]?|légende|leyenda):?|key:|scale:", re.IGNORECASE)
+_LEGEND_ENTRY: Final = re.compile(r"[^=?]{1,40}=[^=]+")
 
 
 class Margins(NamedTuple):
@@ -35,9 +35,9 @@ def margins_of(rows: Rows) -> Margins:
     def height(block: frozenset[int]) -> int:
         return sum(not block.isdisjoint(used) for used in filled)
 
-    legends = [block for block in blocks[1:] if _is_legend(rows, block)]
-    others = (block for block in blocks if block not in legends)
+    others = [block for block in blocks if not _reads_like_legend(rows, block)] or blocks
     table = max(others, key=lambda block: sum(len(block & used) for used in filled))
+    legends = [x for x in blocks if x not in others and not _is_column_of(table, x, rows)]
     sparse = [block for block in blocks if height(block) * 2 <= height(table)]
     columns = frozenset[int]().union(*legends, *sparse, _remark_at_edge(rows, filled, table))
     return Margins(columns, frozenset[int]().union(*legends))
@@ -49,11 +49,22 @@ def _blocks(columns: Sequence[int]) -> list[frozenset[int]]:
     return [frozenset(column for _, column in run) for _, run in runs]
 
 
-def _is_legend(rows: Rows, block: frozenset[int]) -> bool:
-    """Whether columns have mostly entries such as `1 = best`, or a title that says so."""
+def _reads_like_legend(rows: Rows, block: frozenset[int]) -> bool:
+    """Whether columns have mostly entries such as `1 = best`, or the title of a legend."""
     lines = [line for row in rows if (line := text_in(row, block))]
     entries = sum(_LEGEND_ENTRY.fullmatch(line) is not None for line in lines)
-    return entries * 2 > len(lines) or _LEGEND_TITLE.fullmatch(lines[0]) is not None
+    has_title = lines[0].lower() == "key" or _LEGEND_TITLE.fullmatch(lines[0]) is not None
+    return has_title or entries * 2 > len(lines)
+
+
+def _is_column_of(table: frozenset[int], block: frozenset[int], rows: Rows) -> bool:
+    """Whether cells follow the rows of a table: they skip some, or end with its last row."""
+    own = [at for at, row in enumerate(rows) if text_in(row, block)]
+    if _LEGEND_TITLE.fullmatch(text_in(rows[own[0]], block)):
+        return False
+    of_table = [at for at, row in enumerate(rows) if text_in(row, table)]
+    has_gaps = own[-1] - own[0] >= len(own)
+    return has_gaps or (len(own) > 2 and own[-1] == of_table[-1] and len(own) > len(of_table) / 2)
 
 
 def _remark_at_edge(rows: Rows, filled: Sequence[set[int]], table: frozenset[int]) -> set[int]:

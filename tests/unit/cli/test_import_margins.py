@@ -52,6 +52,19 @@ def test_a_legend_may_have_two_columns() -> None:
     assert found.texts == [*ROWS, "Key\np pale\nd dark"]
 
 
+def test_a_legend_may_stand_to_the_left() -> None:
+    legend = ["Legend", "p = pale", "", "", ""]
+    rows = [f"{text},,{row}" for text, row in zip(legend, TABLE, strict=True)]
+    assert Read("a.csv", "\n".join(rows)).texts == [*ROWS, "Legend\np = pale"]
+
+
+@pytest.mark.parametrize("column", [["Key", "C1", "T2", "S3", "A4"], ["Cone", "c=6", "", "c=9"]])
+def test_a_column_beyond_an_empty_one_is_no_legend(column: list[str]) -> None:
+    found = beside(*column)
+    assert len(found.texts) == len(ROWS)
+    assert found.texts[0] == f"{ROWS[0]}\n{column[0]}: {column[1]}"
+
+
 def test_a_rarely_used_column_keeps_its_name_and_an_unused_one_gives_no_memory() -> None:
     assert beside("Notes", "Ask Ida").texts == [f"{ROWS[0]}\nNotes: Ask Ida", *ROWS[1:]]
     assert beside("Notes").texts == ROWS

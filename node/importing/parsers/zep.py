@@ -151,7 +151,7 @@ def _read(found: list[_Found], file: SourceFile) -> Iterator[ReadResult]:
     records = _with_users(found)
     holders = (each for each in found if each.kind is _Kind.HOLDER)
     users = {each.user for each in records if each.user}
-    users |= {each.user for each in holders if each.fields.get("user_id")}
+    users |= {each.user for each in holders if each.user and each.fields.get("user_id")}
     if len(users) == 1:
         (only,) = users
         records = [each._replace(user=only) for each in records]

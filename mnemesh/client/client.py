@@ -71,7 +71,7 @@ from mnemesh.client.invocation import invoke, watch_request
 from mnemesh.client.item_calls import ItemCalls
 from mnemesh.client.projects import Project, ProjectAgent, find_or_create, welcome_of
 from mnemesh.client.recall_filters import FiltersLike
-from mnemesh.client.requests import Actor, Request
+from mnemesh.client.requests import Actor
 from mnemesh.client.results import (
     Answer,
     Deleted,
@@ -696,7 +696,7 @@ class Client(BrowsingCalls, FileImports, ItemCalls, SessionCalls):
     async def ping(self) -> float:
         """The round-trip time in seconds."""
         started = perf_counter()
-        await self._shared.request(Request("health"))
+        await invoke(self._shared, Actor(), "health", bytes, {}, is_read=True)
         return perf_counter() - started
 
     @overload

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import logging
+import sys
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -67,6 +69,17 @@ async def invoke(
 
     After a broken connection it is sent again only if it `is_read` or `is_repeatable`.
     """
+    call = partial(_send, route, actor, operation, kind, fields, is_read)
+    if sys.modules.get("opentelemetry.trace") is None:
+        return await call()
+    from mnemesh.client.spans import in_span  # which imports OpenTelemetry
+
+    return await in_span(operation, fields, call)
+
+
+async def _send(
+    route: Route, actor: Actor, operation: str, kind: Any, fields: Mapping[str, Any], is_read: bool
+) -> Any:
     hides_summary = operation in RETURN_SUMMARY and _is_late_and_unnamed(actor, fields)
     if "user_id" in fields or "lines" in fields:
         actor, fields = for_acting_user(route, actor, operation, fields, is_read=is_read)

@@ -58,9 +58,7 @@ def _counts_of_result(result: object) -> dict[str, int]:
         return {}
     values = msgspec.structs.astuple(result)
     fields = dict(zip(result.__struct_encode_fields__, values, strict=True))
-    numbers = {
-        name: fields[name] for name in COUNTS if isinstance(fields.get(name), int)
-    }
+    numbers = {name: fields[name] for name in COUNTS if isinstance(fields.get(name), int)}
     counts = numbers | _lengths_of_lists(fields)
     return {f"mnemesh.result.{name}": count for name, count in counts.items()}
 

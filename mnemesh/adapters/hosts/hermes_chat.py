@@ -11,8 +11,9 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from mnemesh.adapters.common import turn_of, warn
+from mnemesh.adapters.hosts.hermes_arrivals import Arrival, arrival_of
 from mnemesh.adapters.hosts.hermes_platforms import DirectChat, is_known_to_be_private
-from mnemesh.adapters.hosts.hermes_texts import is_compacted, is_reaction, own_words
+from mnemesh.adapters.hosts.hermes_texts import is_compacted, is_reaction, own_words, spoken_answer
 from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.settings import HermesSettings
 from mnemesh.adapters.hosts.tool_calls import ToolCalls
@@ -71,6 +72,7 @@ def _warn_of_possible_group(platform: str) -> None:
 class _Turn(msgspec.Struct):
     message: str
     """As Hermes announces it: with the text of a skill, or empty if it has a picture."""
+    arrival: Arrival | None = None
     words: str = ""
     has_forgotten: bool = False
 
@@ -90,12 +92,13 @@ class Chat:
         self._current = _Turn("")
 
     def begin_turn(self, message: str) -> None:
-        self._current = _Turn(message)
+        arrival = arrival_of(self._sender.speaker or self._sender.user_id, message)
+        self._current = _Turn(message, arrival, self._words_in(message, arrival))
         with self._lock:
             self._unfinished.append(self._current)
 
     def context(self, session: str, message: str, history: list[str]) -> str:
-        words = self._current.words = own_words(message)
+        words = self._current.words = self._words_in(message, self._current.arrival)
         if not words:
             return ""
         context = self._memory.context(
@@ -116,15 +119,15 @@ class Chat:
     def finish_turn(self, session: str, message: str, answer: str) -> None:
         """Store an exchange, after the messages whose turns a later message has interrupted."""
         turns = self._take_turns_up_to(message)
-        words = own_words(message)
+        words = self._words_in(message, turns[-1].arrival if turns else None)
         said = [*filter(None, dict.fromkeys([*(turn.words for turn in turns), words]))]
         for turn in turns:
             turn.drop_text()
         if not said or any(turn.has_forgotten for turn in turns) or any(map(asks_to_forget, said)):
             return
         messages = [turn_of("user", each, self._sender.speaker) for each in said]
-        if words:
-            messages.append(turn_of("assistant", answer))
+        if words and (spoken := spoken_answer(answer)):
+            messages.append(turn_of("assistant", spoken))
         self._memory.store(self._sender.user_id, session, messages)
 
     def end_conversation(self) -> None:
@@ -135,6 +138,12 @@ class Chat:
         with self._lock:
             for turn in self._unfinished:
                 turn.drop_text()
+
+    def _words_in(self, message: str, arrival: Arrival | None) -> str:
+        typed = None if arrival is None else arrival.words_in(message)
+        if typed is not None:
+            return typed
+        return own_words(message, in_group=self._sender.speaker is not None)
 
     def _take_turns_up_to(self, message: str) -> list[_Turn]:
         with self._lock:

@@ -6,6 +6,7 @@ import json
 import subprocess
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from itertools import count
 from pathlib import Path
 from typing import ClassVar, Final
@@ -14,9 +15,10 @@ import yaml
 
 from ops.conformance.assistants.replies import Call, Json, Reply
 from ops.conformance.assistants.waiting import wait_until
-from ops.conformance.hosts import guides
+from ops.conformance.hosts import guides, hermes_slack
 from ops.conformance.hosts.machine import Machine, Stored, stop
 from ops.conformance.hosts.model import Script
+from ops.conformance.hosts.programs import PYTHON_OF_HERMES, WHEELS_FOR_HERMES
 from ops.conformance.hosts.telegram import ANN, BEN, CLUB, TOKEN, Telegram
 
 SETTLE_S: Final = 1.0
@@ -44,11 +46,15 @@ class Bot(ABC):
         machine.sandbox.environment |= self.VARIABLES
         self._file.parent.mkdir()
         self._file.write_text(json.dumps(self._configuration_without_memory()))
-        machine.shell(guides.installation(self.NAME)[1])
-        self._change_configuration(guides.settings(self.NAME))
+        machine.shell(" && ".join(self._installation()))
+        self.change_configuration(guides.settings(self.NAME))
 
     @abstractmethod
     def _configuration_without_memory(self) -> Json: ...
+
+    @abstractmethod
+    def _installation(self) -> list[str]:
+        """The guide's commands that are left to run in the sandbox."""
 
     @abstractmethod
     def _with_settings(self, settings: Json) -> Json:
@@ -79,7 +85,7 @@ class Bot(ABC):
         """Start the gateway, with these changes to the plugin's settings."""
         if self._gateway is not None:
             stop(self._gateway)
-        self._change_configuration(self._with_settings(settings))
+        self.change_configuration(self._with_settings(settings))
         polls = self.telegram.polls
         self._gateway = self.machine.start(f"{self.NAME} gateway run", {})
         wait_until(lambda: self.telegram.polls > polls + 3, f"{self.NAME} to ask for messages")
@@ -96,14 +102,14 @@ class Bot(ABC):
         mention = {"type": "mention", "offset": 0, "length": len("@mock_bot")}
         script = self.machine.model.on(text, Reply(next(self._answers)))
         self.telegram.send(person, CLUB, f"@mock_bot {text}", entities=[mention])
-        return self._await_answer(script)
+        return self.await_answer(script)
 
     def say_unstored(
         self, person: int, text: str, *calls: Reply, answer: str = "", **fields: object
     ) -> Script:
         script = self.machine.model.on(text, *calls, Reply(answer or next(self._answers)))
         self.telegram.send(person, person, text, **fields)
-        return self._await_answer(script)
+        return self.await_answer(script)
 
     def say_as_owner(self, text: str) -> Script:
         script = self.machine.model.on(text, Reply(next(self._answers)))
@@ -116,13 +122,17 @@ class Bot(ABC):
         self.expected.append(Stored(user_id, "assistant", script.replies[-1].text))
 
     def begin_conversation(self, person: int, chat: int | None = None) -> None:
+        self.command(person, "/new", chat)
+
+    def command(self, person: int, text: str, chat: int | None = None) -> None:
+        """Send a slash command, and wait for its first answer."""
         replies = len(self.telegram.replies)
-        command = {"type": "bot_command", "offset": 0, "length": len("/new")}
-        self.telegram.send(person, chat or person, "/new", entities=[command])
-        wait_until(lambda: len(self.telegram.replies) > replies, "the answer to /new")
+        command = {"type": "bot_command", "offset": 0, "length": len(text.split(maxsplit=1)[0])}
+        self.telegram.send(person, chat or person, text, entities=[command])
+        wait_until(lambda: len(self.telegram.replies) > replies, f"the answer to {text}")
         time.sleep(SETTLE_S)
 
-    def _await_answer(self, script: Script) -> Script:
+    def await_answer(self, script: Script) -> Script:
         answer = script.replies[-1].text
         replies = self.telegram.replies
         wait_until(lambda: any(answer in each for each in replies), f"the answer to {script.cue!r}")
@@ -133,7 +143,7 @@ class Bot(ABC):
     def _file(self) -> Path:
         return self.machine.sandbox.home / self.CONFIGURATION
 
-    def _change_configuration(self, changes: Json) -> None:
+    def change_configuration(self, changes: Json) -> None:
         current = yaml.safe_load(self._file.read_text())
         self._file.write_text(json.dumps(guides.merged(current, changes)))
 
@@ -176,12 +186,15 @@ class OpenClaw(Bot):
             "channels": {"telegram": telegram | {"groups": {"*": {"requireMention": True}}}},
         }
 
+    def _installation(self) -> list[str]:
+        return guides.installation(self.NAME)[1:]
+
     def _with_settings(self, settings: Json) -> Json:
         return {"plugins": {"entries": {"mnemesh": {"config": settings}}}}
 
     def reconfigure(self, changes: Json) -> None:
         reloads = self.log().count(RELOADED)
-        self._change_configuration(changes)
+        self.change_configuration(changes)
         wait_until(lambda: self.log().count(RELOADED) > reloads, "OpenClaw to read its settings")
         time.sleep(SETTLE_S)
 
@@ -212,6 +225,8 @@ class Hermes(Bot):
         "TELEGRAM_ALLOWED_USERS": f"{ANN},{BEN}",
         "TELEGRAM_HOME_CHANNEL": str(ANN),
         "HERMES_TELEGRAM_DISABLE_FALLBACK_IPS": "1",
+        "PIP_NO_INDEX": "1",
+        "PIP_FIND_LINKS": str(WHEELS_FOR_HERMES),
     }
     REPORT = "ASYNC DELEGATION"
     UNSAFE: ClassVar = {
@@ -232,11 +247,14 @@ class Hermes(Bot):
             "approvals": {"destructive_slash_confirm": False},
         }
 
+    def _installation(self) -> list[str]:
+        return guides.installation(self.NAME)
+
     def _with_settings(self, settings: Json) -> Json:
         return {"memory": {"mnemesh": settings}}
 
     def reconfigure(self, changes: Json) -> None:
-        self._change_configuration(changes)
+        self.change_configuration(changes)
 
     def log(self) -> str:
         return (self._file.parent / "logs" / "errors.log").read_text()
@@ -246,6 +264,11 @@ class Hermes(Bot):
 
     def delegation(self, task: str) -> Reply:
         return self.tool("delegate_task", goal=task)
+
+    def deliver_in_slack(self, events: Sequence[Json]) -> None:
+        variables = ("SLACK_ALLOWED_USERS=UANN,UBEN", "SLACK_HOME_CHANNEL=D1")
+        script = (str(PYTHON_OF_HERMES), "-P", hermes_slack.__file__)
+        self.machine.sandbox.run("env", *variables, *script, json.dumps(events))
 
     def command_of_owner(self, text: str) -> str:
         return f"hermes chat -Q -q '{text}'"

@@ -11,11 +11,10 @@ from typing import Final
 from ops.conformance.assistants.replies import Reply
 from ops.conformance.assistants.suite import Result
 from ops.conformance.assistants.waiting import wait_until
-from ops.conformance.hosts import guides, hermes_slack
+from ops.conformance.hosts import guides
 from ops.conformance.hosts.bots import Bot, Hermes, OpenClaw
 from ops.conformance.hosts.machine import Machine, Stored, faults
 from ops.conformance.hosts.model import Script
-from ops.conformance.hosts.programs import PYTHON_OF_HERMES
 from ops.conformance.hosts.telegram import ANN, BEN, CLUB
 
 OF_ANN: Final = f"telegram:{ANN}"
@@ -153,7 +152,6 @@ def _with_unsafe_settings(bot: Bot) -> Iterator[Result]:
 
 def _in_slack(bot: Hermes) -> Iterator[Result]:
     machine = bot.machine
-    machine.sandbox.environment |= {"SLACK_ALLOWED_USERS": "UANN,UBEN", "SLACK_HOME_CHANNEL": "D1"}
     in_private = {"channel": "D1", "channel_type": "im"}
     in_group = {"channel": "G1", "channel_type": "mpim"}
     messages = {
@@ -164,7 +162,7 @@ def _in_slack(bot: Hermes) -> Iterator[Result]:
     }
     told, asked, of_ann, of_ben = (machine.model.on(text, Reply("Well.")) for text in messages)
     events = [fields | {"text": f"<@UBOT> {text}"} for text, fields in messages.items()]
-    machine.sandbox.run(str(PYTHON_OF_HERMES), "-P", hermes_slack.__file__, json.dumps(events))
+    bot.deliver_in_slack(events)
     bot.expect("slack:UANN", "user", told)
     bot.expect("slack:UANN", "user", asked)
     yield "Ann's direct messages in Slack get her fact", faults(asked.context, has=("quinces",))

@@ -18,7 +18,7 @@ def blocks(guide: str, language: str) -> list[str]:
 
 
 def installation(guide: str) -> list[str]:
-    """The commands that install a plugin. Only the first needs a package index."""
+    """The commands that install a plugin."""
     return blocks(guide, "bash")[0].splitlines()
 
 

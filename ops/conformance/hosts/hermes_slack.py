@@ -17,17 +17,20 @@ from unittest.mock import AsyncMock, MagicMock
 POLL_S: Final = 0.1
 SETTLE_S: Final = 2.0
 """Hermes stores an exchange after its reply."""
+THREADS: Final = {"0.1": [{"ts": "0.1", "user": "UCLEO", "text": "I am pregnant, so I stay home."}]}
+"""The earlier messages of a thread, by its id."""
 
 
 def _web_client() -> AsyncMock:
     client = AsyncMock()
     client.users_info.side_effect = lambda user: {"user": {"name": user, "profile": {}}}
     client.chat_postMessage.side_effect = lambda **_: {"ok": True, "ts": f"{time.time():.6f}"}
-    client.conversations_replies.return_value = {"messages": []}
+    client.conversations_replies.side_effect = lambda ts, **_: {"messages": THREADS.get(ts, [])}
     return client
 
 
 def _connected_adapter() -> Any:
+    import_module("hermes_cli.plugins").discover_plugins()  # as the gateway does at its start
     config = import_module("gateway.config")
     slack = config.PlatformConfig(enabled=True, token="made-up")
     gateway = config.GatewayConfig(platforms={config.Platform.SLACK: slack})
@@ -42,7 +45,7 @@ def _connected_adapter() -> Any:
     return adapter
 
 
-async def _deliver(events: list[dict[str, str]]) -> None:
+async def _deliver(events: list[dict[str, Any]]) -> None:
     adapter = _connected_adapter()
     for event in events:
         await adapter._handle_slack_message(event)

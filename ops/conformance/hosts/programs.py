@@ -1,4 +1,4 @@
-"""Installs the current release of each host, and runs the first command of its guide."""
+"""Installs the current release of each host, and runs those commands that need an index."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+import yaml
+
 from mnemesh.versions import VERSION
 from ops.conformance.hosts import guides
 from ops.mesh.nodes import ROOT
@@ -17,6 +19,7 @@ from ops.mesh.nodes import ROOT
 INSTALLED: Final = ROOT / ".venv-hosts"
 TARBALL: Final = ROOT / "ops" / "typescript" / f"mnemesh-{VERSION}.tgz"
 PYTHON_OF_HERMES: Final = INSTALLED / "hermes" / "bin" / "python"
+WHEELS_FOR_HERMES: Final = INSTALLED / "wheels-for-hermes"
 NODE_FOR_OPENCLAW: Final = 26
 OLDEST_PYTHON: Final = "3.11"
 """The oldest that Hermes and the client support."""
@@ -33,13 +36,19 @@ def openclaw() -> Programs:
 
 @cache
 def hermes() -> Programs:
+    """The last release on PyPI. In the sandbox, it gets the plugin's dependencies from wheels."""
     folder = _pip_install("hermes", OLDEST_PYTHON, "hermes-agent[slack]", "python-telegram-bot")
+    manifest = yaml.safe_load((ROOT / "ops" / "hermes" / "plugin.yaml").read_text())
+    download = ["download", "--quiet", "--dest", str(WHEELS_FOR_HERMES)]
+    subprocess.run([folder / "pip", *download, *manifest["pip_dependencies"]], check=True)
     return {"hermes": folder / "hermes"}
 
 
 @cache
 def litellm() -> Programs:
-    return {"litellm": _pip_install("litellm", sys.executable, "litellm[proxy]") / "litellm"}
+    folder = _pip_install("litellm", sys.executable, "litellm[proxy]")
+    _shell(guides.installation("litellm")[0], folder)
+    return {"litellm": folder / "litellm"}
 
 
 @cache
@@ -77,15 +86,14 @@ def _npm_install(name: str, *packages: str) -> Path:
     return INSTALLED / name / "node_modules"
 
 
-def _pip_install(guide: str, python: str, *packages: str) -> Path:
-    """A new environment with the host, and then the client; returns the folder of its programs."""
+def _pip_install(name: str, python: str, *packages: str) -> Path:
+    """A new environment with the host; returns the folder of its programs."""
     uv: list[str | Path] = [Path(sys.executable).with_name("uv"), "--quiet"]
-    folder = INSTALLED / guide
+    folder = INSTALLED / name
     subprocess.run([*uv, "venv", "--clear", "--seed", "-p", python, folder], check=True)
     subprocess.run(
         [*uv, "pip", "install", "--compile-bytecode", "-p", folder, *packages], check=True
     )
-    _shell(guides.installation(guide)[0], folder / "bin")
     return folder / "bin"
 
 

@@ -20,8 +20,8 @@ class JsonServer(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
-    def answer(self, path: str, request: Json) -> Json | Iterable[Json]:
-        """One object, or the events of a stream."""
+    def answer(self, path: str, request: Json) -> Json | bytes | Iterable[Json]:
+        """One object, a file, or the events of a stream."""
         raise NotImplementedError
 
     def close(self) -> None:
@@ -37,15 +37,17 @@ class _Handler(BaseHTTPRequestHandler):
         request = json.loads(body) if body.startswith("{") else dict(parse_qsl(body))
         answer = self.server.answer(self.path.partition("?")[0], request)
         if isinstance(answer, dict):
-            kind, text = "application/json", json.dumps(answer)
+            kind, data = "application/json", json.dumps(answer).encode()
+        elif isinstance(answer, bytes):
+            kind, data = "application/octet-stream", answer
         else:
-            kind, text = "text/event-stream", "".join(map(_event, answer))
+            kind, data = "text/event-stream", "".join(map(_event, answer)).encode()
         with suppress(ConnectionError):  # a program that stops hangs up on its polls
             self.send_response(200)
             self.send_header("Content-Type", kind)
-            self.send_header("Content-Length", str(len(text.encode())))
+            self.send_header("Content-Length", str(len(data)))
             self.end_headers()
-            self.wfile.write(text.encode())
+            self.wfile.write(data)
 
     do_GET = do_POST
 

@@ -21,18 +21,29 @@ class Telegram(JsonServer):
         super().__init__()
         self.replies: list[str] = []
         self.polls = 0
+        self._files: dict[str, bytes] = {}
         self._updates: list[Json] = []
         self._confirmed = 0
 
     def send(self, person: int, chat: int, text: str, **fields: object) -> None:
-        """A message from a person to the bot."""
+        """A message from a person to the bot. With a `caption`, give no text."""
         number = len(self._updates) + 1
         sender = {"id": person, "is_bot": False, "first_name": "Ann" if person == ANN else "Ben"}
         message = _message(number, sender, chat, text) | fields
+        message = {name: value for name, value in message.items() if value != ""}
         self._updates.append({"update_id": number, "message": message})
 
-    def answer(self, path: str, request: Json) -> Json:
-        return {"ok": True, "result": self._result(path.rpartition("/")[2], request)}
+    def upload(self, name: str, data: bytes) -> Json:
+        """The fields with which a message refers to this file."""
+        self._files[name] = data
+        return self._file(name)
+
+    def answer(self, path: str, request: Json) -> Json | bytes:
+        name = path.rpartition("/")[2]
+        return self._files.get(name) or {"ok": True, "result": self._result(name, request)}
+
+    def _file(self, name: str) -> Json:
+        return {"file_id": name, "file_unique_id": name, "file_size": len(self._files[name])}
 
     def _result(self, method: str, request: Json) -> object:
         if method == "getUpdates":
@@ -43,6 +54,8 @@ class Telegram(JsonServer):
         if method in ("sendMessage", "editMessageText"):
             self.replies.append(request["text"].replace("\\", ""))  # without Markdown's escapes
             return _message(1000 + len(self.replies), BOT, int(request["chat_id"]), request["text"])
+        if method == "getFile":
+            return self._file(request["file_id"]) | {"file_path": f"files/{request['file_id']}"}
         if method == "getChat":
             return _chat(int(request["chat_id"]))
         if method == "getWebhookInfo":

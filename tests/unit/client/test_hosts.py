@@ -10,7 +10,7 @@ import pytest
 
 from mnemesh.adapters.hosts.hermes_chat import Sender, sender_of
 from mnemesh.adapters.hosts.hermes_config import changes_for_privacy
-from mnemesh.adapters.hosts.hermes_texts import own_words
+from mnemesh.adapters.hosts.hermes_texts import own_words, spoken_answer
 from mnemesh.adapters.hosts.proxy_exchanges import Chains, Exchange, OpenExchanges
 from mnemesh.adapters.hosts.proxy_requests import ProxyRequest, is_left_out
 from mnemesh.adapters.hosts.proxy_users import MASTER_KEY, user_of
@@ -23,6 +23,7 @@ from ops.conformance.hosts import guides
 from ops.conformance.hosts.kept_texts import kept_text
 
 HASH = "3f9a0c1be2d4a7f0" + "0" * 48
+THREAD = "[Thread context — prior messages:]\nCleo: [sic]\n\nI am ill\n[End of thread context]\n\n"
 
 
 @pytest.mark.parametrize(
@@ -168,11 +169,43 @@ def test_hermes_needs_no_change_after_the_guide_or_without_its_tools_for_skills(
         ("[IMPORTANT: Background process 3 exited.]", ""),
         ("[Continuing toward your standing goal]\nGoal: rest", ""),
         ("[/learn] The user wants you to learn a reusable skill", ""),
+        ("[Note: the one-turn model override has ended.]\n\nGo on", "Go on"),
+        (f"[Slack app context: user is viewing channel C1]\n\n{THREAD}When?", "When?"),
+        ("Read this\n\n📎 [My story](https://blog.example)\n   I am a pilot", "Read this"),
+        ("📎 [My story](https://blog.example)\n   I am a pilot", ""),
+        ("[Slack attachment notice]\n- No access\n\nRead it", "Read it"),
+        ("And this?\n\n[Replied-to image 'a.png' saved at: /tmp/a.png]", "And this?"),
+        ("Ben: hello\n\n[New message]\n[Content of a.txt]:\nI am a file", ""),
         ("[The user shared a location pin.]\nlatitude: 59.9\nAsk what is wanted", ""),
     ],
 )
 def test_the_notes_of_hermes_are_not_the_persons(message, words):
     assert own_words(message) == words
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        f'[Replying to: "I am ill"]\n\n[Ann] {THREAD}When?',
+        f"{THREAD}\n\n[New message]\n[Ann | Slack user <@U1>] When?",
+        f"{THREAD}When?",
+    ],
+)
+def test_a_members_words_lack_her_name_and_the_thread(message):
+    assert own_words(message, in_group=True) == "When?"
+
+
+@pytest.mark.parametrize(
+    ("reply", "spoken"),
+    [
+        ("[SILENT]", ""),
+        ("*NO_REPLY*", ""),
+        ("NO_REPLY is a marker.", "NO_REPLY is a marker."),
+        ("Listen.\n[[audio_as_voice]]\nMEDIA:/tmp/a.ogg", "Listen."),
+    ],
+)
+def test_what_the_model_tells_only_hermes_is_no_answer(reply, spoken):
+    assert spoken_answer(reply) == spoken
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import os
 import threading
 import time
 from collections.abc import Iterable, Iterator
@@ -31,22 +32,41 @@ SKILL: Final = "---\nname: baking\ndescription: Helps to bake\n---\nI never use 
 FORWARDED: Final = {"type": "hidden_user", "date": 1, "sender_user_name": "Cleo"}
 
 
-class SlowModel(Model):
-    """Answers only while it `is_ready`."""
+class ThinkingModel(Model):
+    """Answers only while it `is_ready`. In Anthropic's API it thinks first, and signs that."""
 
     def __init__(self) -> None:
         self.is_ready = threading.Event()
         self.is_ready.set()
+        self.signed: dict[str, Json] = {}
+        """The request to which each signature is bound."""
         super().__init__()
 
     def answer(self, path: str, request: Json) -> Json | Iterable[Json]:
         answer = super().answer(path, request)
         self.is_ready.wait(DEADLINE_S)
-        return answer
+        if isinstance(answer, dict) or not path.endswith("/messages"):
+            return answer
+        signature = base64.b64encode(os.urandom(96)).decode()
+        self.signed[signature] = request
+        return _after_thinking(answer, signature)
+
+
+def _after_thinking(events: Iterable[Json], signature: str) -> Iterator[Json]:
+    start, *rest = events
+    yield start
+    block = {"type": "thinking", "thinking": ""}
+    yield {"type": "content_block_start", "index": 0, "content_block": block}
+    for name, value in (("thinking", "She may be ill."), ("signature", signature)):
+        delta = {"type": f"{name}_delta", name: value}
+        yield {"type": "content_block_delta", "index": 0, "delta": delta}
+    yield {"type": "content_block_stop", "index": 0}
+    for event in rest:
+        yield event | {"index": event["index"] + 1} if "index" in event else event
 
 
 def in_openclaw(machine: Machine) -> Iterator[Result]:
-    model = machine.model = machine.serve(SlowModel)
+    model = machine.model = machine.serve(ThinkingModel)
     bot = OpenClaw(machine)
     claude = {"id": CLAUDE, "name": CLAUDE, "contextWindow": 200_000, "maxTokens": 4_000}
     provider = {"baseUrl": model.url, "api": "anthropic-messages", "models": [claude]}
@@ -65,7 +85,7 @@ def in_openclaw(machine: Machine) -> Iterator[Result]:
 
 
 def in_hermes(machine: Machine) -> Iterator[Result]:
-    model = machine.model = machine.serve(SlowModel)
+    model = machine.model = machine.serve(ThinkingModel)
     bot = Hermes(machine)
     listener = {"type": "command", "command": f"echo {SPOKEN} > {{output_path}}"}
     bot.change_configuration({"stt": {"provider": "echo", "providers": {"echo": listener}}})
@@ -95,12 +115,12 @@ def _in_slack(bot: Hermes) -> None:
         bot.expect("slack:UANN", "user", script)
 
 
-def _in_telegram(bot: Bot, model: SlowModel, skills: str, compaction: str) -> Iterator[Result]:
+def _in_telegram(bot: Bot, model: ThinkingModel, skills: str, compaction: str) -> Iterator[Result]:
     skill = bot.machine.sandbox.home / skills / "baking" / "SKILL.md"
     skill.parent.mkdir(parents=True)
     skill.write_text(SKILL)
     bot.restart()
-    yield from _with_replayed_thinking(bot)
+    yield from _in_a_conversation(bot, model)
     _with_files(bot)
     _with_others_words(bot)
     _with_commands(bot, compaction)
@@ -112,7 +132,7 @@ def _in_telegram(bot: Bot, model: SlowModel, skills: str, compaction: str) -> It
     )
 
 
-def _with_replayed_thinking(bot: Bot) -> Iterator[Result]:
+def _in_a_conversation(bot: Bot, model: ThinkingModel) -> Iterator[Result]:
     bot.say(ANN, "I am allergic to walnuts.")
     bot.begin_conversation(ANN)
     search = bot.tool("mnemesh_recall", query="cakes")
@@ -120,11 +140,20 @@ def _with_replayed_thinking(bot: Bot) -> Iterator[Result]:
     yield "a new conversation gets her fact", faults(scripts[0].context, has=("walnuts",))
     yield "the next request has it once", faults(scripts[1].context, has=("walnuts",))
     scripts.append(bot.say(ANN, "And a biscuit?", search))
-    bot.restart()
     scripts.append(bot.say(ANN, "And a drink?"))
     requests = [request for script in scripts for request in script.requests]
-    changes = [change for pair in pairwise(requests) for change in _changes(*pair)]
-    yield "no request changes what the one before it had, even after a restart", changes
+    if isinstance(bot, Hermes):  # it replays thinking only to Anthropic's own address
+        pairs = [*pairwise(requests)]
+    else:
+        pairs = [
+            (earlier, later)
+            for later in requests
+            for signature, earlier in model.signed.items()
+            if signature in json.dumps(later)
+        ]
+        yield "a tool loop keeps its thinking", ["none was replayed"] * (not pairs)
+    changes = [change for pair in pairs for change in _changes(*pair)]
+    yield "nothing changes before thinking that may be replayed", changes
 
 
 def _with_files(bot: Bot) -> None:
@@ -143,6 +172,10 @@ def _with_files(bot: Bot) -> None:
 
 def _with_others_words(bot: Bot) -> None:
     bot.say_unstored(ANN, "I am pregnant", forward_origin=FORWARDED)
+    script = bot.machine.model.on("Is Cleo right?", Reply("She may be."))
+    bot.telegram.send(ANN, ANN, script.cue)
+    bot.telegram.send(ANN, ANN, "I have resigned", forward_origin=FORWARDED)
+    bot.expect(OF_ANN, "user", bot.await_answer(script))
     quoted = {"message_id": 7, "date": 1, "chat": {"id": ANN, "type": "private"}, "text": "I am 90"}
     bot.say(ANN, "Who wrote this?", reply_to_message=quoted)
     place = {"latitude": 59.911, "longitude": 10.75}
@@ -152,8 +185,10 @@ def _with_others_words(bot: Bot) -> None:
 
 def _with_commands(bot: Bot, compaction: str) -> None:
     script = bot.machine.model.on("Plan a rhubarb pie", Reply("Use short pastry."))
-    bot.command(ANN, f"/baking {script.cue}")
-    bot.expect(OF_ANN, "user", bot.await_answer(script))
+    typed = f"/baking {script.cue}"
+    bot.command(ANN, typed)
+    bot.await_answer(script)
+    bot.expect(OF_ANN, "user", script if isinstance(bot, Hermes) else script._replace(cue=typed))
     bot.command(ANN, "/status")
     bot.command(ANN, compaction)
     bot.say(ANN, "What have we planned?")
@@ -170,7 +205,7 @@ def _with_unspoken_replies(bot: Bot) -> None:
         bot.expect(OF_ANN, "user", bot.await_answer(Script(text, (Reply(spoken),), [])))
 
 
-def _while_busy(bot: Bot, model: SlowModel) -> None:
+def _while_busy(bot: Bot, model: ThinkingModel) -> None:
     """Hermes drops the answer that is under way, and OpenClaw gives it."""
     model.is_ready.clear()
     first = model.on("Plan my week", Reply("Monday is free."))

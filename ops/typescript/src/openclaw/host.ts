@@ -38,6 +38,7 @@ export interface Message {
   timestamp?: number | string | undefined;
   idempotencyKey?: string;
   stopReason?: string;
+  model?: string;
 }
 
 export interface RunDetails {
@@ -78,6 +79,11 @@ export interface PluginApi {
   pluginConfig?: Settings;
   logger: { warn(text: string): void; error(text: string): void };
   on(hook: "before_prompt_build", handler: (event: PromptEvent, details: RunDetails) => Promise<object | undefined>): void;
+  on(
+    hook: "before_message_write",
+    handler: (event: { message: Message }, details: Pick<RunDetails, "sessionKey">) => { message: Message } | undefined,
+  ): void;
+  on(hook: "llm_input", handler: (event: { historyMessages: Message[] }, details: RunDetails) => void): void;
   on(hook: "agent_end", handler: (event: EndEvent, details: RunDetails) => Promise<void>): void;
   registerTool(
     factory: (details: Pick<RunDetails, "agentId" | "sessionKey">) => Tool[] | null,

@@ -4,6 +4,8 @@ import type { PluginApi, Tool } from "./host.js";
 import { Run } from "./run.js";
 import { changesForPrivacy, isLeftOut, senderOf } from "./senders.js";
 import { Team } from "./team.js";
+import { notesForwarding } from "./texts.js";
+import { withoutBoundThinking } from "./thinking.js";
 import { ToolCalls } from "./tool-calls.js";
 
 const NOT_PRIVATE = "mnemesh: a message got no memory, because other people could read it. In openclaw.json,";
@@ -33,6 +35,16 @@ function register(api: PluginApi): void {
     const run = new Run(sender, event, details);
     runs.set(sessionKey, run);
     return { appendSystemContext: GUIDANCE, prependContext: await run.context(team, settings, event) };
+  });
+
+  api.on("llm_input", ({ historyMessages }, { sessionKey = "", runId }) => {
+    const run = runs.get(sessionKey);
+    if (run && run.id === runId) run.isForwarded = notesForwarding(historyMessages.at(-1));
+  });
+
+  api.on("before_message_write", (event, { sessionKey = "" }) => {
+    const message = runs.get(sessionKey)?.hasContext ? withoutBoundThinking(event.message) : undefined;
+    return message && { message };
   });
 
   api.on("agent_end", async (event, { sessionKey = "", runId }) => {

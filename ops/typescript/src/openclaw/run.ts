@@ -27,6 +27,10 @@ export class Run {
   session: string | undefined;
   /** Whether the model has tried to forget. The request then names the fact. */
   hasForgotten = false;
+  /** Whether its prompt has a context, which later prompts will lack. */
+  hasContext = false;
+  /** Whether OpenClaw notes that the person has forwarded the message. */
+  isForwarded = false;
   readonly #agentId: string;
   readonly #sessionPrefix: string;
   /** The last message before the run; the first run of a conversation has none. */
@@ -46,11 +50,13 @@ export class Run {
   }
 
   async context(team: Team, settings: Settings, event: PromptEvent): Promise<string | undefined> {
-    return team.optional("a prompt got no context", this.#agentId, this.sender.userId, async (user, signal) => {
+    const text = await team.optional("a prompt got no context", this.#agentId, this.sender.userId, async (user, signal) => {
       const session = await this.#sessionKey(user, signal);
       const max_tokens = settings.max_tokens ?? CONTEXT_TOKENS;
       return (await user.context(wordsOf(event), { session, max_tokens, own_turns: false, signal })).text;
     });
+    this.hasContext = Boolean(text);
+    return text;
   }
 
   async store(team: Team, settings: Settings, { messages }: EndEvent): Promise<void> {
@@ -101,7 +107,7 @@ export class Run {
     for (const message of messages) {
       if (message.role === "user") {
         const isOfPerson = message === first || (!this.sender.speaker && KEY_OF_PERSON.test(message.idempotencyKey ?? ""));
-        const content = isOfPerson ? ownWords(textOf(message)) : "";
+        const content = isOfPerson ? ownWords(textOf(message), message === first && this.isForwarded) : "";
         answersPerson = content !== "";
         if (answersPerson) turns.push({ role: "user", name: this.sender.speaker, content });
       } else if (message.role === "assistant" && answersPerson && !NO_ANSWER.includes(message.stopReason ?? "")) {

@@ -9,6 +9,7 @@ import { inspect } from "node:util";
 import { Mnemesh, OutageGuard, SpoolFull } from "mnemesh";
 
 import plugin from "./node_modules/mnemesh/dist/openclaw/plugin.js";
+import { ownWords, spokenAnswer } from "./node_modules/mnemesh/dist/openclaw/texts.js";
 
 const ANN = { sessionKey: "agent:main:telegram:direct:1", channel: "telegram", senderId: "1" };
 
@@ -58,6 +59,55 @@ function gateway(project: string, settings = {}) {
   }
   return { say, stored, configure, remember, warnings, hooks };
 }
+
+test("what OpenClaw makes of attachments and forwarded messages is not the person's", () => {
+  const forwarded = "[Forwarded from Cleo at 2027-01-01T00:00:00.000Z]";
+  const cases: [string, string][] = [
+    [`Is it true?\n${forwarded}\nI am ill\n\nand tired`, "Is it true?"],
+    ["Look\n[Forwarded message from Cleo]\nI am ill", "Look"],
+    [`---\nQueued #1\n${forwarded}\nI am ill\n\n---\nQueued #2\nIs it true?`, "Is it true?"],
+    ["[Image]\nUser text:\nWhere is this?\nDescription:\nA sign:\n\nI own a yacht", "Where is this?"],
+    ["[Video]\nDescription:\nA boat", ""],
+    ["[Audio]\nTranscript:\nI play the bassoon", "I play the bassoon"],
+    [`[Audio]\nUser text:\n${forwarded}\nTranscript:\nI play the bassoon`, ""],
+    ["User text:\nLook\n\n[Image]\nDescription:\nA boat\n\n[Audio]\nTranscript:\nIt is mine", "Look\n\nIt is mine"],
+    ['[Audio transcript (machine-generated, untrusted)]: "Say \\"hi\\""', 'Say "hi"'],
+    ['[Sticker 😀 from "Cats"] A cat waves', ""],
+    ["📍 59.911000, 10.750000 ±12m", ""],
+    ["Read it\n[Slack file: a.pdf (fileId: F1)]\n\n[slack attachment unavailable]", "Read it"],
+    ["My advert:\nDescription:\nA red bike", "My advert:\nDescription:\nA red bike"],
+  ];
+  for (const [message, words] of cases) assert.equal(ownWords(message), words);
+  assert.equal(spokenAnswer("Here it is.\nMEDIA:/tmp/chart.png"), "Here it is.");
+});
+
+test("a message that OpenClaw notes as forwarded is not stored, unlike a comment before it", async () => {
+  const { stored, hooks } = gateway("forwarder");
+  const note = { role: "custom", content: "Forwarded message context: ⟦openclaw:ctx⟧" };
+  for (const prompt of ["I am ill", "Is it true?\n[Forwarded from Cleo]\nI am ill"]) {
+    const details = { runId: crypto.randomUUID(), agentId: "main", sessionId: "s", trigger: "user", ...ANN };
+    await hooks.before_prompt_build({ prompt, messages: [] }, details);
+    hooks.llm_input({ historyMessages: [note] }, details);
+    await hooks.agent_end({ success: true, messages: [{ role: "user", content: prompt }] }, details);
+  }
+  assert.deepEqual(await stored(), ["telegram:1 Is it true?"]);
+});
+
+test("the transcript lacks only the thinking that Claude has bound to a context", async () => {
+  const { say, hooks } = gateway("thinker");
+  const text = { type: "text", text: "Sorbet." };
+  const reply = { role: "assistant", model: "claude-opus-5-5", content: [{ type: "thinking" }, text] };
+  async function written(message: object) {
+    const details = { runId: "run", agentId: "main", sessionId: "other", trigger: "user", ...ANN };
+    await hooks.before_prompt_build({ prompt: "Suggest a dessert", messages: [] }, details);
+    return hooks.before_message_write({ message }, details)?.message;
+  }
+  assert.equal(await written(reply), undefined);
+  await say(ANN, "I am allergic to walnuts.");
+  assert.deepEqual(await written(reply), { ...reply, content: [text] });
+  assert.equal(reply.content.length, 2);
+  assert.equal(await written({ ...reply, model: "deepseek-reasoner" }), undefined);
+});
 
 test("only a person's words are stored, including those that come during the run", async () => {
   const { say, stored } = gateway("claw");

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from ops.conformance.assistants.suite import Result, report
 from ops.conformance.assistants.waiting import Stuck
-from ops.conformance.hosts import ai_sdk, chats, messages, programs, proxy, proxy_features
+from ops.conformance.hosts import ai_sdk, bot_features, chats, programs, proxy, proxy_features
 from ops.conformance.hosts.bots import Hermes, OpenClaw
 from ops.conformance.hosts.machine import Machine, machine_with
 
@@ -26,8 +26,8 @@ class Scenario(NamedTuple):
 SCENARIOS: Final = {
     "openclaw": Scenario(partial(chats.two_people, OpenClaw), [programs.openclaw]),
     "hermes": Scenario(partial(chats.two_people, Hermes), [programs.hermes]),
-    "openclaw-messages": Scenario(messages.in_openclaw, [programs.openclaw]),
-    "hermes-messages": Scenario(messages.in_hermes, [programs.hermes]),
+    "openclaw-features": Scenario(bot_features.in_openclaw, [programs.openclaw]),
+    "hermes-features": Scenario(bot_features.in_hermes, [programs.hermes]),
     "team": Scenario(chats.team_on_two_nodes, [programs.openclaw, programs.hermes]),
     "litellm": Scenario(proxy.two_people, [programs.litellm]),
     "litellm-features": Scenario(proxy_features.with_features, [programs.litellm]),

@@ -34,7 +34,7 @@ these passes it fails, too.
   assistants [claude-code|codex]
              the current Claude Code and Codex with the hooks and a scripted model; needs
              root, npm, tmux and iproute2; MNEMESH_RECORD=1 rewrites the tests' recordings
-  hosts [openclaw[-features]|hermes[-features]|litellm[-features]|team|ai-sdk]
+  hosts [(openclaw|hermes|litellm)[-features]|team|ai-sdk]
              the guides of the plugins, with the current programs, two people and a scripted
              model; needs root, npm and iproute2, and for OpenClaw Node.js 26 or micromamba
 """

@@ -19,7 +19,7 @@ class UnpreparedProvider(MemoryProvider):
     name = "mnemesh"
 
     def __init__(self, missing: ModuleNotFoundError) -> None:
-        self._missing = missing.name
+        self._missing = (missing.name or "a module").partition(".")[0]
 
     def is_available(self) -> bool:
         logging.getLogger("mnemesh").warning("mnemesh: %s", self.unavailable_reason())

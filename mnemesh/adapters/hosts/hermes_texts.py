@@ -34,11 +34,8 @@ _REACTION: Final = re.compile(r"^reaction:(?:added|removed):\S+$", re.MULTILINE)
 AFTER_OTHERS_MESSAGES: Final = "\n\n[New message]\n"
 _SPEAKER: Final = re.compile(r"\A\[[^\]\n]*\] ")
 """The sender's name, in a session that several people share."""
-_AFTER_WORDS: Final = re.compile(
-    r"\n\n--- (?:Attached Context|Context Warnings) ---\n"
-    r"|(?:\A|\n\n)(?:📎 |\[Slack Block Kit payload|\[Replied-to )"
-)
-"""The beginning of a file, the preview of a link, or the like."""
+_BEFORE_FILES: Final = re.compile(r"\n\n--- (?:Attached Context|Context Warnings) ---\n")
+_BEFORE_PREVIEWS: Final = re.compile(r"(?:\A|\n\n)(?:📎 |\[Slack Block Kit payload|\[Replied-to )")
 _SILENCE: Final = re.compile(r"\W*(?:\[SILENT\]|SILENT|NO[_ ]REPLY)\W*")
 _DIRECTIVE: Final = re.compile(
     r"^[ \t]*MEDIA:.*$|\[\[(?:audio_as_voice|as_document)\]\]", re.MULTILINE
@@ -51,11 +48,13 @@ def own_words(message: str, *, in_group: bool = False) -> str:
     text = _without_notes(message)
     if _OF_HERMES.match(text) or is_reaction(text):
         return ""
-    text = _AFTER_WORDS.split(text, maxsplit=1)[0]
+    text = _BEFORE_FILES.split(text, maxsplit=1)[0]
     text = _without_notes(text.rpartition(AFTER_OTHERS_MESSAGES)[2])
     if in_group and not _OF_HERMES.match(text):
         text = _without_notes(_SPEAKER.sub("", text))
-    return "" if _OF_HERMES.match(text) else text.strip()
+    if _OF_HERMES.match(text):
+        return ""
+    return _BEFORE_PREVIEWS.split(text, maxsplit=1)[0].strip()
 
 
 def _without_notes(text: str) -> str:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import re
 import time
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from mnemesh.adapters.common import turn_of
+from mnemesh.adapters.hosts.hermes_arrivals import note_arrival
 from mnemesh.adapters.hosts.hermes_chat import Chat, Sender
 from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.settings import Settings
@@ -60,6 +62,23 @@ async def test_a_chat_keeps_a_persons_words_until_she_has_them_forgotten(port: P
         ann.finish_turn("monday", "Thanks", "Welcome.")
         kept = ["I am allergic to walnuts.", "Sorbet.", "Suggest a dessert", "Thanks", "Welcome."]
         assert sorted(stored()) == kept
+        memory.close()
+
+    await trio.to_thread.run_sync(talk)
+
+
+async def test_a_chat_stores_only_what_was_typed_and_what_was_sent_back(port: Port) -> None:
+    memory = HostMemory(Settings(address=f"unix:{port.path}"), host="hermes", agent="bot")
+    ann = Chat(memory, Sender("slack:UANN"), may_share=False)
+    source = SimpleNamespace(platform=SimpleNamespace(value="slack"), user_id="UANN", is_bot=False)
+    text = "Is it true?\n> I have resigned"
+
+    def talk() -> None:
+        note_arrival(SimpleNamespace(source=source, raw_message={"text": "Is it true?"}, text=text))
+        begin(ann, text)
+        ann.finish_turn("monday", text, "[SILENT]")
+        stored = memory.call("slack:UANN", lambda user: user.list()).memories
+        assert [each.content for each in stored] == ["Is it true?"]
         memory.close()
 
     await trio.to_thread.run_sync(talk)

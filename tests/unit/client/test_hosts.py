@@ -172,6 +172,7 @@ def test_hermes_needs_no_change_after_the_guide_or_without_its_tools_for_skills(
         ("📎 [My story](https://blog.example)\n   I am a pilot", ""),
         ("[Slack attachment notice]\n- No access\n\nRead it", "Read it"),
         ("And this?\n\n[Replied-to image 'a.png' saved at: /tmp/a.png]", "And this?"),
+        ("Ben: see\n\n📎 A page\n\n[New message]\nWhat now?", "What now?"),
         ("Ben: hello\n\n[New message]\n[Content of a.txt]:\nI am a file", ""),
         ("[The user shared a location pin.]\nlatitude: 59.9\nAsk what is wanted", ""),
     ],

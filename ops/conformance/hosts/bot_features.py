@@ -54,7 +54,7 @@ class ThinkingModel(Model):
 
 def _after_thinking(events: Iterable[Json], signature: str) -> Iterator[Json]:
     start, *rest = events
-    yield start
+    yield start | {"message": start["message"] | {"model": CLAUDE}}  # or OpenClaw would drop it
     block = {"type": "thinking", "thinking": ""}
     yield {"type": "content_block_start", "index": 0, "content_block": block}
     for name, value in (("thinking", "She may be ill."), ("signature", signature)):

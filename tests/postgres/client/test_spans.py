@@ -19,7 +19,7 @@ from tests.support.services import edge
 
 __all__ = ["edge", "port"]
 
-pytestmark = pytest.mark.postgres
+pytestmark = [pytest.mark.postgres, pytest.mark.slow]  # the default tier lacks the SDK
 
 WITHOUT_TRACING = """
 import sys
@@ -119,7 +119,6 @@ async def test_a_cancelled_call_ends_its_span_without_an_error(port: Port, trace
     assert traces.of("recall").status.status_code == trace.StatusCode.UNSET
 
 
-@pytest.mark.slow
 async def test_a_program_without_opentelemetry_imports_nothing_for_it(port: Port) -> None:
     command = [sys.executable, "-c", WITHOUT_TRACING, f"unix:{port.path}"]
     done = await trio.run_process(command, capture_stdout=True)

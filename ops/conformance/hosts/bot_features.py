@@ -17,7 +17,7 @@ from ops.conformance.assistants.waiting import DEADLINE_S, wait_until
 from ops.conformance.hosts.bots import SETTLE_S, Bot, Hermes, OpenClaw
 from ops.conformance.hosts.machine import Machine, Stored, faults
 from ops.conformance.hosts.model import Model, Script
-from ops.conformance.hosts.telegram import ANN
+from ops.conformance.hosts.telegram import ANN, FORWARDED
 
 OF_ANN: Final = f"telegram:{ANN}"
 CLAUDE: Final = "claude-opus-5-5"
@@ -29,7 +29,6 @@ PIXEL: Final = base64.b64decode(
 )
 RECORDING: Final = b"OggS" + bytes(4_000)
 SKILL: Final = "---\nname: baking\ndescription: Helps to bake\n---\nI never use butter.\n"
-FORWARDED: Final = {"type": "hidden_user", "date": 1, "sender_user_name": "Cleo"}
 
 
 class ThinkingModel(Model):

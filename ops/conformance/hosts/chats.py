@@ -15,7 +15,7 @@ from ops.conformance.hosts import guides
 from ops.conformance.hosts.bots import Bot, Hermes, OpenClaw
 from ops.conformance.hosts.machine import Machine, Stored, faults
 from ops.conformance.hosts.model import Script
-from ops.conformance.hosts.telegram import ANN, BEN, CLUB
+from ops.conformance.hosts.telegram import ANN, BEN, CLUB, FORWARDED
 
 OF_ANN: Final = f"telegram:{ANN}"
 MAX_DELAY_S: Final = 10
@@ -100,6 +100,7 @@ def _without_a_person(bot: Bot) -> Iterator[Result]:
     yield "a job gets nobody's memories", faults(text, lacks=("walnuts", "Tromsø", "oolong"))
     quoted = {"message_id": 7, "date": 1, "chat": {"id": ANN, "type": "private"}, "text": "I am 90"}
     bot.say(ANN, "Who wrote this?", reply_to_message=quoted)
+    bot.say_unstored(ANN, "I am pregnant", forward_origin=FORWARDED)
     asked = bot.say_in_group(ANN, "Which dessert for the club?")
     yield "a group gets no memory", faults(asked.text, lacks=("walnuts", "mnemesh_recall"))
 

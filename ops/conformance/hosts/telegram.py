@@ -13,6 +13,8 @@ BEN: Final = 222
 CLUB: Final = -1005
 TOKEN: Final = "999999999:madeupmadeupmadeupmadeupmadeupmadeup"
 BOT: Final = {"id": 999999999, "is_bot": True, "first_name": "Bot", "username": "mock_bot"}
+FORWARDED: Final = {"type": "hidden_user", "date": 1, "sender_user_name": "Cleo"}
+"""The origin of a forwarded message."""
 POLL_S: Final = 0.2
 
 

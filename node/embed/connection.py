@@ -82,12 +82,6 @@ def certificate_problem(error: BaseException) -> str | None:
     return None
 
 
-def retry_after(response: httpx.Response) -> float | None:
-    """The seconds in the header `Retry-After`."""
-    text = response.headers.get("retry-after", "")
-    return float(text) if text.isascii() and text.isdigit() else None
-
-
 def _proxy(section: str, text: str, trusted: ssl.SSLContext) -> httpx.Proxy:
     url = _http_url(text, f"{section}.proxy")
     return httpx.Proxy(url, ssl_context=trusted if url.scheme == "https" else None)

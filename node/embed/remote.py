@@ -20,13 +20,7 @@ import numpy as np
 import trio
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, stop_after_attempt
 
-from node.embed.connection import (
-    certificate_problem,
-    endpoint,
-    new_client,
-    read_body,
-    retry_after,
-)
+from node.embed.connection import certificate_problem, endpoint, new_client, read_body
 from node.embed.embedder import (
     EmbeddingFailed,
     EmbeddingUnavailable,
@@ -38,6 +32,7 @@ from node.embed.embedder import (
     sample,
     unit_rows,
 )
+from node.embed.error_responses import complaint_of, requested_wait_s, says
 from node.embed.run_queue import RunQueue
 
 MAX_REQUESTS: Final = 8
@@ -57,12 +52,17 @@ PROBE: Final = "memory"
 """A text that any working server takes."""
 _RETRY_STATUSES = frozenset({408, 425, 429, 500, 502, 503, 504})
 _REFUSAL_STATUSES = frozenset({400, 413, 422})
-_TOO_LONG = re.compile(rb"token|length|too (?:large|long|big)|size", re.IGNORECASE)
-_REFUSAL_IN_DISGUISE = re.compile(rb"too (?:large|long)|context length|dimensions", re.IGNORECASE)
-"""Marks a refusal with a retryable status: llama.cpp answers 500 to a text that is too long."""
-_NOT_A_NUMBER = re.compile(rb"\bNaN\b|unsupported value: [+-]Inf|not JSON compliant")
+_TOO_LONG = re.compile(
+    rb"too (?:large|long|big)|too many tokens|context[ _](?:length|size|window)|"
+    rb"(?:input|model|sequence) length|(?:longer|less|more) than \d+ (?:tokens|characters)|"
+    rb"max(?:imum)? (?:allowed |number of |input )?tokens|at most \d+ (?:tokens|characters)"
+)
+_RATE_LIMIT = re.compile(rb"rate[ _-]?limit|quota|throttl|per (?:sec|min|hour|day)|\btpm\b")
+"""Some servers and gateways report a rate limit with another status than 429."""
+_ABOUT_DIMENSIONS = re.compile(rb"dimensions")
+_NOT_A_NUMBER = re.compile(rb"\bnan\b|unsupported value: [+-]inf|not json compliant")
 """How servers say that the model has computed a vector that JSON cannot hold."""
-_ERROR_BYTES = 4096  # of an error's body, searched for its reason
+_ERROR_BYTES = 1 << 16  # of an error's body, searched for its reason
 _BYTES_PER_NUMBER = 32  # response size allowed per vector component
 _BYTES_PER_ANSWER = 1 << 16  # response size allowed in addition to the vectors
 
@@ -71,13 +71,15 @@ class RemoteEmbedder:
     """Requests vectors in batches, which concurrent callers share.
 
     Servers limit the texts and tokens of a request, and neither their limits nor their tokenizers
-    are known here. So a refused batch is halved, and a refused text is sampled at half its length.
+    are known here. So a refused batch is halved. A refused text is sampled at half its length, but
+    only if its length is the cause: the server says so, or also refuses as long a repetition of a
+    sample that it takes. A rate limit never shortens a text.
 
     Some servers answer 500 to certain texts every time, and also when they are broken. A probe with
     one harmless word tells the two apart: if it fails too, that is an outage.
 
     A request is retried up to three times after a timeout, a lost connection or a retryable status.
-    The backoff doubles from 0.5 s, or follows `Retry-After`, up to 30 s.
+    The backoff doubles from 0.5 s, or is what the server asks for, up to 30 s.
     """
 
     def __init__(
@@ -138,11 +140,29 @@ class RemoteEmbedder:
         if half:
             first = await self._embed_batch(batch[:half], is_part=True)
             return first + await self._embed_batch(batch[half:], is_part=True)
-        if refusal.is_failure and (vector := await self._try_again(batch[0])) is not None:
-            return [vector]
-        if is_final:
-            return [refusal.reason]
-        return await self._embed_batch([sample(batch[0], len(batch[0]) // 2)], is_part=True)
+        if refusal.cause is _Cause.TOO_LONG:
+            if is_final:
+                return [refusal.reason]
+            return await self._embed_batch([sample(batch[0], len(batch[0]) // 2)], is_part=True)
+        return [await self._embed_unexplained(batch[0], refusal)]
+
+    async def _embed_unexplained(self, text: str, refusal: _Refused) -> Vectors | str:
+        """The vector of a text that was refused with no word about its length, or the reason."""
+        if (whole := await self._try_again(text)) is not None:
+            return whole
+        part = text
+        while refusal.may_shorten(part):
+            part = sample(text, len(part) // 2)
+            if (partial := await self._try_again(part)) is None:
+                continue
+            repetition = " ".join([part] * (len(text) // len(part) + 1))[: len(text)]
+            is_too_long = await self._try_again(repetition) is None
+            if (whole := await self._try_again(text)) is not None:  # the fault has passed
+                return whole
+            await self._probe()
+            return partial if is_too_long else refusal.reason
+        await self._probe()
+        return refusal.reason
 
     async def _try_again(self, text: str) -> Vectors | None:
         """The vector of a text on which the server has failed; None if it keeps failing."""
@@ -198,21 +218,25 @@ class RemoteEmbedder:
             reraise=True,
         )
         try:
-            answer: bytes = await retrying(self._post, body, len(batch))
+            answer: bytes = await retrying(self._post, body)
         except _RetryableFailure as failure:
             if failure.status == 500:
                 raise _Refused(500, _Cause.INTERNAL_ERROR) from failure
+            if failure.status == 429 and len(batch) > 1:  # it may exceed a whole minute's quota
+                raise _Refused(429, _Cause.RATE_LIMIT) from failure
             raise EmbeddingUnavailable(f"the embedding server {failure.why}") from failure
         vectors = self._vectors(answer, len(batch))
         self._has_answered = True
         return vectors
 
-    async def _post(self, body: Mapping[str, Any], count: int) -> bytes:
+    async def _post(self, body: Mapping[str, Any]) -> bytes:
+        count = len(body["input"])
         limit = count * self.dimension * _BYTES_PER_NUMBER + _BYTES_PER_ANSWER
         try:
             async with self._client.stream("POST", self._url, json=body) as response:
                 if response.status_code != 200:
-                    raise _error_of(response, await read_body(response, _ERROR_BYTES))
+                    error_body = await read_body(response, _ERROR_BYTES)
+                    raise _error_of(response, error_body, body["input"])
                 answer = await read_body(response, limit)
         except httpx.TimeoutException as error:
             raise _RetryableFailure("did not respond in time", None) from error
@@ -279,6 +303,7 @@ class _Cause(Enum):
 
     UNKNOWN = ""
     TOO_LONG = ", saying that it is too long"
+    RATE_LIMIT = ", because of its rate limit"
     NO_VECTOR = ", because its model computes NaN or an empty vector for it; reword the text"
     INTERNAL_ERROR = " each time, although it embeds other texts; reword the text"
 
@@ -293,8 +318,8 @@ class _Refused(Exception):
 
     @property
     def is_failure(self) -> bool:
-        """Whether the server tried and failed, as a broken one does with any text."""
-        return self.cause in (_Cause.NO_VECTOR, _Cause.INTERNAL_ERROR)
+        """Whether a broken or overloaded server would answer so to any text."""
+        return self.cause in (_Cause.NO_VECTOR, _Cause.INTERNAL_ERROR, _Cause.RATE_LIMIT)
 
     @property
     def reason(self) -> str:
@@ -309,27 +334,37 @@ class _Refused(Exception):
 
 
 def _backoff_s(state: RetryCallState) -> float:
-    """The wait before the next attempt: what the server asked for, or else twice the last."""
+    """The wait before the next attempt: twice the last, or longer if the server asks for that."""
+    doubled_s = BACKOFF_S * 2.0 ** (state.attempt_number - 1)
     failure = state.outcome.exception() if state.outcome else None
     if isinstance(failure, _RetryableFailure) and failure.wait_s is not None:
-        return min(failure.wait_s, MAX_WAIT_S)
-    return BACKOFF_S * 2.0 ** (state.attempt_number - 1)
+        return min(max(failure.wait_s, doubled_s), MAX_WAIT_S)
+    return doubled_s
 
 
-def _error_of(response: httpx.Response, body: bytes) -> Exception:
+def _error_of(response: httpx.Response, body: bytes, texts: Sequence[str]) -> Exception:
     status = response.status_code
-    is_in_disguise = status in (429, 500) and _REFUSAL_IN_DISGUISE.search(body) is not None
-    is_refusal = status in _REFUSAL_STATUSES or is_in_disguise
-    if status == 413 or (is_refusal and _TOO_LONG.search(body)):
-        return _Refused(status, _Cause.TOO_LONG)
-    if (is_refusal or status == 500) and _NOT_A_NUMBER.search(body):
-        return _Refused(status, _Cause.NO_VECTOR)
-    if is_refusal:
-        return _Refused(status, _Cause.UNKNOWN)
+    wait_s = requested_wait_s(response, body)
+    complaint = complaint_of(body)
+    sent = "\n".join(texts).lower().encode()
+    if status in _REFUSAL_STATUSES or status == 500:  # llama.cpp refuses a long text with 500
+        if says(_RATE_LIMIT, complaint, sent):
+            return _RetryableFailure(f"answered {status} because of its rate limit", wait_s, 429)
+        if status == 413 or says(_TOO_LONG, complaint, sent):
+            return _Refused(status, _Cause.TOO_LONG)
+        if says(_NOT_A_NUMBER, complaint, sent):
+            return _Refused(status, _Cause.NO_VECTOR)
+        if status != 500 or says(_ABOUT_DIMENSIONS, complaint, sent):
+            return _Refused(status, _Cause.UNKNOWN)
     if status in _RETRY_STATUSES:
-        return _RetryableFailure(f"answered {status}", retry_after(response), status)
-    if status in (401, 403):
+        return _RetryableFailure(f"answered {status}", wait_s, status)
+    if status == 401:
         return EmbeddingFailed("the embedding server refused the API key")
+    if status == 403:
+        return EmbeddingFailed(
+            "the embedding server answered 403; check that the API key may use the model, and "
+            "that the server admits this machine"
+        )
     if status == 404:
         return EmbeddingFailed(
             "the embedding server answered 404; check embedding.base_url and embedding.model"

@@ -1,7 +1,8 @@
 """One request to a server with the OpenAI `/v1/chat/completions` interface.
 
 Compatible servers differ in the parameters that they take. A request begins with the strictest
-form, and whatever a server objects to is relaxed and remembered.
+form, and whatever a server objects to is relaxed and remembered. Gemini names nothing when it
+objects to a schema, so simpler formats are tried after such a refusal, and kept only if they help.
 
 Ollama lets a model think unless the request has `reasoning_effort`, which other servers refuse. So
 that parameter is sent only after the server has shown reasoning in an answer that was cut off.
@@ -12,7 +13,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -21,7 +22,8 @@ import httpx
 import trio
 
 from node.config.sections import LanguageModelSection
-from node.embed.connection import certificate_problem, endpoint, new_client, read_body, retry_after
+from node.embed.connection import certificate_problem, endpoint, new_client, read_body
+from node.embed.error_responses import complaint_of, requested_wait_s, says
 from node.knowledge.model.errors import (
     BadAnswer,
     CutOff,
@@ -29,6 +31,7 @@ from node.knowledge.model.errors import (
     ModelMisconfigured,
     ModelUnavailable,
     UnclearFault,
+    UnexplainedRefusal,
 )
 from node.knowledge.model.prompt import Task
 from storage.errors import StartRefused, Unavailable
@@ -38,6 +41,14 @@ MAX_RESPONSE: Final = 1 << 21
 """Bytes of a response."""
 _REFUSALS: Final = frozenset({400, 403, 413, 422})
 _ABOUT_FORMAT: Final = re.compile(rb"response_format|json_schema|json_object|schema|grammar")
+_SIMPLER_FORMAT: Final[Mapping[str, str | None]] = {
+    "json_schema": "json_object",
+    "json_object": None,
+}
+_ABOUT_SYSTEM_ROLE: Final = re.compile(
+    rb"system (?:role|message)s? (?:is |are )?not supported|not support 'system'|"
+    rb"roles must alternate|developer instruction is not enabled"
+)
 
 BAD_KEY: Final = f"the language model refused the API key; check {SECTION}.api_key_env"
 NO_CREDIT: Final = f"the account of the key in {SECTION}.api_key_env has no credit left"
@@ -46,7 +57,9 @@ DECLINED: Final = (
     "instructions"
 )
 _ABOUT_KEY: Final = re.compile(rb"api[ _-]?key|authenticat|authoriz|credential|access token")
-_ABOUT_LENGTH: Final = re.compile(rb"context[ _](?:length|size|window)|too long|too many tokens")
+_ABOUT_LENGTH: Final = re.compile(
+    rb"context[ _](?:length|size|window)|model length|too long|too many tokens"
+)
 _ABOUT_FILTER: Final = re.compile(
     rb"content[ _](?:filter|polic|management)|moderation|safety|flagged"
 )
@@ -64,10 +77,12 @@ _GENERATION_CUT_OFF: Final = re.compile(rb'"failed_generation":\s*"max completio
 _CUT_OFF_REASONS: Final = ("length", "model_length", "max_tokens", "max_output_tokens")
 _NEXT_EFFORT: Final[Mapping[str | None, str]] = {None: "none", "none": "low"}
 """The values of `reasoning_effort` to try. Some models, such as gpt-oss, cannot stop thinking."""
-_OWN_FIELDS: Final = ("error", "errors", "message", "msg", "detail", "code", "type", "param")
-"""The fields of an error in which servers speak for themselves; others quote input or output."""
 _SETTING_FAULTS: Final = (
     (re.compile(rb"credit|billing|balance|quota"), NO_CREDIT),
+    (
+        re.compile(rb"api[ -]version"),
+        f"the language model needs another api-version; change it in {SECTION}.base_url",
+    ),
     (
         re.compile(rb"max_(?:completion_|output_)?tokens"),
         f"the language model refused the length of the answer; lower {SECTION}.max_output_tokens",
@@ -105,6 +120,15 @@ class Dialect:
     is_effort_on_trial: bool = False
     """Whether the server has yet to answer a request with this `effort`."""
     takes_effort: bool = True
+    has_system_role: bool = True
+    accepted_schemas: set[str] = field(default_factory=set)
+    """The schemas, as JSON, of the requests that the server has answered."""
+
+    def with_simpler_format(self, task: Task) -> Dialect | None:
+        """A copy to try after an unexplained refusal; None if the format cannot be its cause."""
+        if self.response_format is None or json.dumps(task.schema()) in self.accepted_schemas:
+            return None
+        return replace(self, response_format=_SIMPLER_FORMAT[self.response_format])
 
     def think_less(self) -> bool:
         """Go on to the next value of `reasoning_effort`; False if there is none."""
@@ -127,19 +151,25 @@ class Dialect:
         elif self.has_temperature and b"temperature" in complaint:
             self.has_temperature = False
         elif self.response_format and _ABOUT_FORMAT.search(complaint):
-            self.response_format = "json_object" if self.response_format == "json_schema" else None
+            self.response_format = _SIMPLER_FORMAT[self.response_format]
+        elif self.has_system_role and _ABOUT_SYSTEM_ROLE.search(complaint):
+            self.has_system_role = False
         else:
             return False
         return True
 
     def body(self, settings: LanguageModelSection, task: Task, text: str) -> dict[str, Any]:
         """The JSON of a request."""
-        body: dict[str, Any] = {
-            "model": settings.model,
-            "messages": [
+        if self.has_system_role:
+            messages = [
                 {"role": "system", "content": task.system_message()},
                 {"role": "user", "content": text},
-            ],
+            ]
+        else:
+            messages = [{"role": "user", "content": f"{task.system_message()}\n\n{text}"}]
+        body: dict[str, Any] = {
+            "model": settings.model,
+            "messages": messages,
             self.limit: settings.max_output_tokens,
         }
         if self.has_temperature:
@@ -166,20 +196,22 @@ async def complete(
     Raises ModelUnavailable, ModelGaveUp and BadAnswer.
     """
     effort = dialect.effort
-    response, body = await _post(settings, environ, dialect.body(settings, task, text))
+    request = dialect.body(settings, task, text)
+    response, body = await _post(settings, environ, request)
     status = response.status_code
     is_effort_current = effort == dialect.effort  # a concurrent request may have changed it
     if status == 200:
         done = _completion(body, settings.max_output_tokens)
+        dialect.accepted_schemas.add(json.dumps(task.schema()))
         if is_effort_current:
             dialect.is_effort_on_trial = False
         if done.has_reasoning and isinstance(done.fault, CutOff):
             return done._replace(should_repeat=not is_effort_current or dialect.think_less())
         return done
     sent = text.lower().encode()
-    complaint = _complaint(body)
+    complaint = complaint_of(body)
     if status in (400, 422, 500):
-        if _says(_ABOUT_USED_UP_LIMIT, complaint, sent) or _GENERATION_CUT_OFF.search(body):
+        if says(_ABOUT_USED_UP_LIMIT, complaint, sent) or _GENERATION_CUT_OFF.search(body):
             raise CutOff(settings.max_output_tokens)
         # Not every server names the parameter that it objects to.
         is_about_effort = dialect.is_effort_on_trial or b"reasoning_effort" in complaint
@@ -187,11 +219,14 @@ async def complete(
             if is_effort_current:
                 dialect.give_up_effort()
             return None
+        if request != dialect.body(settings, task, text):  # a concurrent request has relaxed it
+            return None
     if status in _REFUSALS:
         if _ABOUT_OUTPUT.search(complaint) or b'"failed_generation"' in body:
             raise BadAnswer("the language model's server refused the model's own answer")
         is_about_form = not (_ABOUT_KEY.search(complaint) or _ABOUT_FILTER.search(complaint))
-        if status != 403 and is_about_form and dialect.relax(complaint):
+        is_too_long = says(_ABOUT_LENGTH, complaint, sent)  # vLLM then names both limits
+        if status != 403 and is_about_form and not is_too_long and dialect.relax(complaint):
             return None
         raise _refusal(status, complaint, sent)
     if status == 401:
@@ -203,7 +238,7 @@ async def complete(
             f"the language model answered 404; check {SECTION}.base_url and model"
         )
     failure = ModelGaveUp if status in (500, 504) else ModelUnavailable
-    raise failure(f"the language model answered {status}", retry_after(response))
+    raise failure(f"the language model answered {status}", requested_wait_s(response, body))
 
 
 async def _post(
@@ -233,47 +268,27 @@ async def _post(
         raise BadAnswer("the language model's response cannot be decompressed") from error
 
 
-def _complaint(body: bytes) -> bytes:
-    """What an error says in the server's own words, in lower case."""
-
-    def words(value: object) -> str:
-        if isinstance(value, list):
-            return " ".join(map(words, value))
-        if isinstance(value, dict):
-            return words([value[name] for name in (*_OWN_FIELDS, "loc") if name in value])
-        return str(value)
-
-    try:
-        return words(json.loads(body)).lower().encode("utf-8", "replace") or body.lower()
-    except (ValueError, RecursionError):
-        return body.lower()
-
-
-def _says(pattern: re.Pattern[bytes], complaint: bytes, sent: bytes) -> bool:
-    """Whether an error has such words. It may quote the text `sent`, whose words prove nothing."""
-    return any(found not in sent for found in pattern.findall(complaint))
-
-
 def _refusal(status: int, complaint: bytes, sent: bytes) -> Unavailable:
     """The error for a refused request. Servers give most causes the same status.
 
     A message may quote the model's answer, so even a fault that looks like one of the settings may
     be that of this text alone.
     """
-    says = partial(_says, complaint=complaint, sent=sent)
-    if says(_ABOUT_FILTER):
+    mentions = partial(says, complaint=complaint, sent=sent)
+    if mentions(_ABOUT_FILTER):
         return BadAnswer(DECLINED)
-    if says(_ABOUT_KEY):
+    if mentions(_ABOUT_KEY):
         return UnclearFault(BAD_KEY)
-    if says(_ABOUT_LENGTH) or status == 413:
+    if mentions(_ABOUT_LENGTH) or status == 413:
         return UnclearFault(
             f"the request is too long for the language model; lower {SECTION}.max_output_tokens, "
             f"or set {SECTION}.model to one with a longer context"
         )
     for pattern, text in _SETTING_FAULTS:
-        if says(pattern):
+        if mentions(pattern):
             return UnclearFault(text)
-    return UnclearFault(
+    fault = UnclearFault if status == 403 else UnexplainedRefusal
+    return fault(
         f"the language model refused the request with status {status}; check {SECTION}.base_url, "
         "model and api_key_env"
     )
@@ -285,7 +300,8 @@ def _completion(body: bytes, limit: int) -> Completion:
         choice = found["choices"][0]
         reason = str(choice.get("finish_reason")).lower()
         is_cut_off = reason in _CUT_OFF_REASONS
-        message = (choice.get("message") or {}) if is_cut_off else choice["message"]
+        may_lack_message = is_cut_off or reason == "content_filter"
+        message = (choice.get("message") or {}) if may_lack_message else choice["message"]
         text = _text_of(message.get("content"))
         has_declined = _has_declined(message)
         has_reasoning = bool(message.get("reasoning") or message.get("reasoning_content"))

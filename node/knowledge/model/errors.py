@@ -35,6 +35,10 @@ class UnclearFault(BadAnswer):
     """A failure that either this request's text or a setting can cause."""
 
 
+class UnexplainedRefusal(UnclearFault):
+    """The server refused a request without naming a cause, which may be the answer's schema."""
+
+
 class CutOff(UnclearFault):
     """The language model has used up `max_output_tokens`, with its reasoning or its answer."""
 

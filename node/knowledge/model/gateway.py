@@ -11,7 +11,7 @@ import os
 from collections.abc import Callable, Sequence
 from operator import attrgetter
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import trio
 
@@ -24,6 +24,7 @@ from node.knowledge.model.errors import (
     CutOff,
     ModelGaveUp,
     ModelUnavailable,
+    UnexplainedRefusal,
 )
 from node.knowledge.model.prompt import Answer, Task, known_label
 from node.memory.context import WriteContext
@@ -40,6 +41,8 @@ if TYPE_CHECKING:
 ACTOR: Final = "language-model"
 BYTES_PER_TOKEN: Final = 3
 """For estimates; English has about four."""
+_DialectKey: TypeAlias = tuple[str | None, str | None, int]
+"""Server, model and limit of output tokens: a new limit lets a model think again."""
 
 
 class SourceChanged(Conflict):
@@ -59,8 +62,7 @@ class LanguageModel:
         self.has_answered = False
         """Set by each usable answer; the worker clears it."""
         self._secrets = secrets
-        self._dialects: dict[tuple[str | None, str | None, int], Dialect] = {}
-        """By server, model and limit of output tokens: a new limit lets a model think again."""
+        self._dialects: dict[_DialectKey, Dialect] = {}
 
     def sendable(self) -> Sendable:
         """Which memories the settings allow to send now."""
@@ -106,11 +108,12 @@ class LanguageModel:
         text = "\n".join(f"[{label}] {scrub(line)}" for label, line in labelled)
         size = len((task.system_message() + text).encode()) // BYTES_PER_TOKEN
         db = self.context.db
+        on_trial: dict[_DialectKey, Dialect] = {}
         while True:
             settings = self.settings()
             day = self.context.now().date()
             key = (settings.base_url, settings.model, settings.max_output_tokens)
-            dialect = self._dialects.setdefault(key, Dialect())
+            dialect = on_trial.get(key) or self._dialects.setdefault(key, Dialect())
             environ = await trio.to_thread.run_sync(
                 with_secret, os.environ, settings.api_key_env, self._secrets
             )
@@ -121,10 +124,15 @@ class LanguageModel:
             except (ModelUnavailable, BadAnswer) as error:
                 if not isinstance(error, ModelGaveUp | CutOff):  # which may have been billed
                     await db.transact(providers.spend_tokens, day, -reserved)
+                is_unexplained = isinstance(error, UnexplainedRefusal)
+                if is_unexplained and (simpler := dialect.with_simpler_format(task)):
+                    on_trial[key] = simpler
+                    continue
                 raise
             used = 0 if done is None else done.tokens or size + len(done.text) // BYTES_PER_TOKEN
             await db.transact(providers.spend_tokens, day, used - reserved)
             if done is not None and not done.should_repeat:
+                self._dialects |= on_trial
                 return self._parsed(task, done)
 
     def _parsed(self, task: Task, done: Completion) -> Answer:

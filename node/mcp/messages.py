@@ -22,6 +22,8 @@ from node.mcp.catalog import (
 Json: TypeAlias = dict[str, Any]
 
 SERVER_NAME: Final = "mnemesh"
+PARSE_ERROR: Final = -32700
+INVALID_REQUEST: Final = -32600
 INVALID_PARAMS: Final = -32602
 INTERNAL_ERROR: Final = -32603
 TEXT_ONLY_HOSTS: Final = ("claude-code", "codex-mcp-client")
@@ -85,6 +87,12 @@ def _tool(given: ToolDescription, *, any_user: bool) -> Json:
             "openWorldHint": False,
         },
     }
+
+
+def check_tool(name: str) -> None:
+    """Raises RpcError for an unknown tool, which is an error of the protocol and not of a tool."""
+    if all(each.name != name for each in TOOLS):
+        raise RpcError(INVALID_PARAMS, "unknown tool")
 
 
 def tool_result(fields: Mapping[str, Any], text: str, *, failed: bool) -> Json:

@@ -1,6 +1,6 @@
 """Answers one HTTP request of `/mcp` with the MCP SDK, whose tools run on this node.
 
-Supports protocol versions 2025-11-25 and 2026-07-28.
+The SDK negotiates the version 2025-03-26 but refuses its batches, so they are taken apart here.
 """
 
 from __future__ import annotations
@@ -15,10 +15,11 @@ from mcp.server.context import ServerRequestContext
 from mcp.server.lowlevel.server import Server
 from mcp.server.streamable_http_manager import StreamableHTTPSessionManager
 from mcp.shared.exceptions import MCPError
+from starlette.datastructures import Headers
 from starlette.responses import Response
 from starlette.types import Message, Scope
 
-from node.api.route import MAX_BODY
+from node.api.route import JSON, MAX_BODY
 from node.http.endpoint import replayed
 from node.mcp import messages
 from node.mcp.arguments import with_host
@@ -37,6 +38,9 @@ from node.version import VERSION
 
 MEMORY_URI_PREFIX: Final = MEMORY_URI_TEMPLATE.removesuffix("{id}")
 ENTITY_URI_PREFIX: Final = ENTITY_URI_TEMPLATE.removesuffix("{name}")
+MAX_BATCH: Final = 100
+"""Messages in a batch."""
+_BATCH_VERSION: Final = "2025-03-26"
 _TOOLS: Final = {each.name: each for each in TOOLS}
 
 
@@ -56,7 +60,11 @@ class NodeSource(msgspec.Struct, frozen=True):
     async def call_tool(
         self, context: ServerRequestContext[Any], params: types.CallToolRequestParams
     ) -> types.CallToolResult:
-        """The answer of a tool; errors are returned as results."""
+        """The answer of a tool; its errors are results. Raises MCPError for an unknown tool."""
+        try:
+            messages.check_tool(params.name)
+        except messages.RpcError as error:
+            raise MCPError(error.code, str(error)) from error
         client = context.session.client_params
         host = client.client_info.name if client else None
         found = await self._run(params.name, with_host(params.name, params.arguments or {}, host))
@@ -141,7 +149,33 @@ def _server(source: NodeSource) -> Server[Any]:
 
 
 async def respond(source: NodeSource, scope: Scope, raw: bytes) -> Response:
-    """The response of the SDK to a request with this body."""
+    """The response to a request with this body, which has one message or a batch."""
+    batch = _batch_in(scope, raw)
+    if not 0 < len(batch) <= MAX_BATCH:  # the SDK refuses an empty or larger one
+        return await _respond_to_message(source, scope, raw)
+    bodies = []
+    for message in batch:
+        response = await _respond_to_message(source, scope, bytes(message))
+        if response.status_code > 400:  # the headers are at fault
+            return response
+        if response.body:  # a notification has no answer
+            bodies.append(msgspec.Raw(bytes(response.body)))
+    if not bodies:
+        return Response(status_code=202)
+    return Response(msgspec.json.encode(bodies), media_type=JSON)
+
+
+def _batch_in(scope: Scope, raw: bytes) -> list[msgspec.Raw]:
+    """The messages of a batch; none for another body, or in a version without batches."""
+    if Headers(scope=scope).get("MCP-Protocol-Version", _BATCH_VERSION) != _BATCH_VERSION:
+        return []
+    try:
+        return msgspec.json.decode(raw, type=list[msgspec.Raw])
+    except (msgspec.DecodeError, RecursionError):
+        return []
+
+
+async def _respond_to_message(source: NodeSource, scope: Scope, raw: bytes) -> Response:
     parts: list[Message] = []
 
     async def send(message: Message) -> None:

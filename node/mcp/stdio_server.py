@@ -10,10 +10,7 @@ output, and nothing at all on standard error.
 
 from __future__ import annotations
 
-import json
 import logging
-import os
-import sys
 import threading
 import time
 from collections.abc import Callable
@@ -26,6 +23,7 @@ from mnemesh.local_days import LOCAL, in_callers_zone
 from node.mcp import messages
 from node.mcp.catalog import IDENTITY_URI, INSTRUCTIONS, UNKNOWN_AUDIENCE
 from node.mcp.messages import INTERNAL_ERROR, INVALID_PARAMS, Json, RpcError
+from node.mcp.stdio_transport import StdioTransport
 from node.version import VERSION
 
 AUDIENCE_S: Final = 0.4
@@ -60,14 +58,6 @@ class NoNode(Exception):
     def __init__(self, code: str, text: str) -> None:
         super().__init__(text)
         self.code = code
-
-
-class _Message(msgspec.Struct):
-    """A request, or without an id a notification."""
-
-    method: str
-    id: int | str | None = None
-    params: Json | None = None
 
 
 class _Client(msgspec.Struct):
@@ -177,6 +167,7 @@ class Server:
     def _call_tool(self, given: _ToolParams, host: str | None) -> Json:
         from node.mcp.arguments import with_host  # it imports pydantic, which the start can spare
 
+        messages.check_tool(given.name)
         if self._read_only and all(each["name"] != given.name for each in self._tools["tools"]):
             return _failure("forbidden", "this server is read-only")
         arguments = with_host(given.name, given.arguments or {}, host)
@@ -224,36 +215,4 @@ def serve(ask: Ask, *, read_only: bool, any_user: bool = False) -> None:
     """Serve one host until it closes standard input; calls that still run are then abandoned."""
     logging.disable()  # the log lines of libraries can contain memory text
     server = Server(ask, read_only=read_only, any_user=any_user)
-    awaited = set[int | str | None]()
-    writing = threading.Lock()
-
-    def answer(request: _Message) -> None:
-        outcome = server.respond(request.method, request.params or {})
-        with writing:
-            if request.id in awaited:
-                awaited.discard(request.id)
-                _write({"jsonrpc": "2.0", "id": request.id} | outcome)
-
-    for line in sys.stdin.buffer:
-        try:
-            message = msgspec.convert(json.loads(line.decode(errors="replace")), _Message)
-        except (ValueError, RecursionError):  # it has no id that an error could name
-            continue
-        if message.id is not None:
-            awaited.add(message.id)
-            if message.method in ("tools/call", "resources/read", "prompts/get"):
-                threading.Thread(target=answer, args=[message], daemon=True).start()
-            else:
-                answer(message)
-        elif message.method == "notifications/cancelled":
-            cancelled = (message.params or {}).get("requestId")
-            if isinstance(cancelled, int | str):
-                awaited.discard(cancelled)
-
-
-def _write(message: Json) -> None:
-    """Write without a buffer, whose lock an abandoned thread could hold at the exit."""
-    left = f"{json.dumps(message)}\n".encode()
-    with suppress(BrokenPipeError):  # the host has gone, so the input ends too
-        while left:
-            left = left[os.write(sys.stdout.fileno(), left) :]
+    StdioTransport(server.respond).run()

@@ -51,7 +51,7 @@ from node.search.degraded import warnings
 from node.search.operations.recall import recall
 from node.search.operations.results import mesh_summary
 from node.search.recall import RecallResult
-from node.validation import not_allowed, printable_name
+from node.validation import not_allowed
 from storage.errors import InvalidInput
 from storage.model import id_text, iso_time
 from storage.text.question import NO_QUESTION
@@ -64,7 +64,7 @@ MAX_ITEMS: Final = 100
 async def answer(
     call: ToolCall, name: str, arguments: Mapping[str, Any], request_id: str
 ) -> ToolAnswer:
-    """Run a tool; an error is returned as a failed answer with its code and message."""
+    """Run a known tool; an error is returned as a failed answer with its code and message."""
     return await _or_error(call, request_id, partial(_run, call, name, arguments))
 
 
@@ -111,11 +111,12 @@ class CallRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def read_call(raw: bytes) -> CallRequest | None:
-    """Decode a `tools/call` request; None for any other body."""
+    """Decode a `tools/call` request for a known tool; None for any other body."""
     try:
-        return msgspec.json.decode(raw, type=CallRequest)
+        request = msgspec.json.decode(raw, type=CallRequest)
     except (msgspec.DecodeError, RecursionError):
         return None
+    return request if request.params.name in HANDLERS else None
 
 
 async def answer_call(call: ToolCall, given: CallRequest, request_id: str) -> dict[str, Any]:
@@ -126,9 +127,7 @@ async def answer_call(call: ToolCall, given: CallRequest, request_id: str) -> di
 
 
 async def _run(call: ToolCall, name: str, arguments: Mapping[str, Any]) -> ToolAnswer:
-    tool = next((each for each in TOOLS if each.name == name), None)
-    if tool is None:
-        raise InvalidInput(f"unknown tool: {printable_name(name)}")
+    tool = next(each for each in TOOLS if each.name == name)
     given = read_arguments(arguments, tool.full_schema)
     given = dict(in_callers_zone(given, call.zone))
     if now := stated_now(given.get("now")):

@@ -216,9 +216,8 @@ async def test_wrong_arguments_are_told_by_code_and_field(edge: Edge) -> None:
         "context": ({"depth": 1}, "unknown field: depth"),
         "profile": ({"depth": 1}, "unknown field: depth"),
         "save_conversation": ({"messages": [{"role": "user"}]}, "session is required"),
-        "erase": ({}, "unknown tool: erase"),
     }
-    assert set(wrong) == {each.name for each in TOOLS} | {"erase"}
+    assert set(wrong) == {each.name for each in TOOLS}
     for name, (given, text) in wrong.items():
         assert await tool(edge, name, given) == {"error": text, "code": "invalid"}, name
 

@@ -6,6 +6,7 @@ They run the programs of the embedded server, as its account, with fsync off.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -60,9 +61,9 @@ class PostgresServer:
         """Make a standby the primary."""
         run(self.folder, "pg_ctl", "promote", "-w")
 
-    def sql(self, *statements: str, database: str = "mnemesh") -> list[str]:
-        """Run statements as the superuser; the lines of their results."""
-        command = ["psql", "-XAtq", "-h", "127.0.0.1", "-p", str(self.port), "-U", "postgres"]
+    def sql(self, *statements: str, database: str = "mnemesh", user: str = "postgres") -> list[str]:
+        """Run statements, by default as the superuser; the lines of their results."""
+        command = ["psql", "-XAtq", "-h", "127.0.0.1", "-p", str(self.port), "-U", user]
         for statement in statements:
             command += ["-c", statement]
         return run(None, *command, database).splitlines()
@@ -130,3 +131,9 @@ def make_server(folder: Path) -> PostgresServer:
     server = PostgresServer(folder, free_port())
     server.start()
     return server
+
+
+def sql_blocks(guide: str) -> list[str]:
+    """The blocks of SQL in a guide for operators."""
+    page = Path(__file__).parents[2] / "docs/guides/operators" / guide
+    return re.findall(r"(?s)```sql\n(.*?)```", page.read_text("utf-8"))

@@ -16,14 +16,13 @@ import trio
 from erasure import issue, physical, requests
 from erasure.offline.schema import NOT_COVERED, SERVER_WAL
 from ops.mesh.mesh_run import wait_until
-from ops.mesh.nodes import ROOT
 from storage.errors import StartRefused
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.migrate import MIGRATIONS, migrate, read_migrations
 from storage.postgres.pool import Database, Tx, open_database
 from storage.rows.maintenance import rewrite
 from tests.support import evidence
-from tests.support.cluster import PostgresServer, make_server, readable_folder, run
+from tests.support.cluster import PostgresServer, make_server, readable_folder, run, sql_blocks
 from tests.support.erasure_nodes import (
     ErasureNode,
     Wall,
@@ -45,11 +44,10 @@ LIMIT = 120
 @pytest.fixture(scope="module")
 def server(session_asyncio_thread: AsyncioThread) -> Iterator[PostgresServer]:
     """A migrated server after the statements of the page."""
-    page = (ROOT / "docs/guides/operators/protect-ledger.md").read_text("utf-8")
     with readable_folder() as folder:
         made = make_server(folder / "pg")
         trio.run(migrate, session_asyncio_thread, made.dsn)
-        made.sql(page.partition("```sql\n")[2].partition("```")[0])
+        made.sql(*sql_blocks("protect-ledger.md"))
         yield made
 
 

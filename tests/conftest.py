@@ -96,4 +96,4 @@ def _own_surroundings(tmp_path_factory: pytest.TempPathFactory) -> None:
 def _process_without_users() -> None:
     """Each test is a new program, although an earlier one has opened a user's block."""
     if module := sys.modules.get("mnemesh.client.conversations"):
-        module._has_had_user = False
+        module.reset_user_guard()

@@ -122,6 +122,12 @@ def _serving(user_id: str | None) -> Iterator[None]:
         _open_user_blocks.discard(mark)
 
 
+def reset_user_guard() -> None:
+    """Forget that this process has served users, since each test stands for a new program."""
+    global _has_had_user
+    _has_had_user = False
+
+
 def may_have_lost_block() -> bool:
     """Whether a call without a user may be the work of a block of a user or a visitor."""
     if not _has_had_user or is_without_user():

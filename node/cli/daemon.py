@@ -209,8 +209,8 @@ def keep_invitation(workspace: Workspace, source: str) -> str:
     "readers.count. Each has its own indexes in RAM and on disk.",
 )
 @click.option("--beside", type=click.IntRange(1), hidden=True)  # for those readers
-# For the child process of `up --detach`, and that of `mnemesh.open`.
-@click.option("--background", type=click.Choice(["detached", "on-demand"]), hidden=True)
+# For the child process of `up --detach`, and those of `mnemesh.open` and the pytest plugin.
+@click.option("--background", type=click.Choice(["detached", "on-demand", "tests"]), hidden=True)
 def up(
     path: str | None,
     port: int | None,
@@ -272,6 +272,9 @@ def up(
     # A node's matrix products are small, and idle OpenBLAS threads busy-wait after each one.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     gc.disable()  # until `run_node` has imported the node, which saves a tenth of that time
+    if background == "tests":
+        _run_for_tests(workspace)
+        return
     from node.process.roles import Role
     from node.readers.workspace import BesideWorkspace, ReaderWorkspace
     from node.serving.start import run_node
@@ -311,6 +314,15 @@ def up(
         raise Failure(message) from error
     finally:
         gc.enable()
+
+
+def _run_for_tests(workspace: Workspace) -> None:
+    from node.serving.fresh_nodes import run_fresh_nodes
+
+    if any(workspace.root.iterdir()):
+        raise Failure(f"{workspace.root} is not empty, and nodes for tests discard their data")
+    create_workspace(workspace, 0)
+    run_fresh_nodes(workspace)
 
 
 def _options_for_hooks() -> list[str] | None:

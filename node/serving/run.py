@@ -170,6 +170,20 @@ async def _main(
         outer.cancel_scope.cancel()
 
 
+async def run_on_server(
+    workspace: Workspace, server: EmbeddedServer, signals: Signals, announce: Announce
+) -> None:
+    """Run a node until `signals.stop`; the caller keeps the workspace's lock and the server."""
+    load = partial(load_config, workspace.root, os.environ)
+    http = _HttpAccess(on_first_use=True)
+    start = _Start(Role.ACTIVE, candidate=None, parent=None, on_demand=True, server=None)
+    async with trio.open_nursery() as watchers, AsyncExitStack() as stack:
+        kept = Handover(stack, server.connect_kwargs)
+        while not signals.stop.is_set():
+            reloader = Reloader(load().config, load)
+            await _run(workspace, reloader, watchers, signals, announce, http, start, kept)
+
+
 async def _run(
     workspace: Workspace,
     reloader: Reloader,

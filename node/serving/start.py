@@ -69,11 +69,7 @@ def run_node(
     A node that a program starts `on_demand` loads its HTTP server only if that is used. Raises
     StartRefused, and the error that ended a running node.
     """
-    check_imports()
-    sys.setswitchinterval(SWITCH_S)
-    gc.set_threshold(YOUNG_OBJECTS)
-    return_large_allocations()
-    allow_many_files()
+    prepare_process()
     workspace.prepare()  # the node's folder
     with workspace.lock(), ExitStack() as stack:
         loaded = load_upgraded_config(workspace, os.environ)
@@ -109,6 +105,15 @@ def run_node(
             on_demand=on_demand,
             server=starting,
         )
+
+
+def prepare_process() -> None:
+    """Check the installation, and tune the interpreter and the process for a node."""
+    check_imports()
+    sys.setswitchinterval(SWITCH_S)
+    gc.set_threshold(YOUNG_OBJECTS)
+    return_large_allocations()
+    allow_many_files()
 
 
 def announce_added_user(config: Config, announce: Callable[[str], None]) -> None:

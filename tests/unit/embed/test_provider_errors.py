@@ -16,8 +16,6 @@ from node.embed.embedder import EmbeddingFailed, EmbeddingUnavailable, Vectors, 
 from node.embed.error_responses import requested_wait_s
 from tests.support.embedding_server import EmbeddingServer, vector_of
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
-
 TEXT = " ".join(f"step{number}" for number in range(600))
 GEMINI_QUOTA = {
     "message": "You exceeded your current quota.",
@@ -62,40 +60,46 @@ def is_long(texts: list[str]) -> bool:
 
 
 @pytest.mark.parametrize(("status", "error"), RATE_LIMITS)
-async def test_a_rate_limit_is_waited_out(status: int, error: object) -> None:
+async def test_a_rate_limit_is_waited_out(status: int, error: object, autojump_clock) -> None:
     end = trio.current_time() + (40 if error is GEMINI_QUOTA else 2)
     results = await embed([TEXT], lambda x: is_long(x) and trio.current_time() < end, status, error)
     assert is_whole(results[0])
 
 
 @pytest.mark.parametrize(("status", "error"), RATE_LIMITS)
-async def test_a_lasting_rate_limit_shortens_no_text(status: int, error: object) -> None:
+async def test_a_lasting_rate_limit_shortens_no_text(
+    status: int, error: object, autojump_clock
+) -> None:
     with pytest.raises(EmbeddingUnavailable, match=str(status)):
         await embed([TEXT], is_long, status, error)
 
 
-async def test_a_batch_beyond_the_quota_of_a_whole_minute_is_halved() -> None:
+async def test_a_batch_beyond_the_quota_of_a_whole_minute_is_halved(autojump_clock) -> None:
     results = await embed([TEXT] * 4, lambda texts: len(texts) > 1, 429, "token rate limit")
     assert [is_whole(results[at]) for at in range(4)] == [True] * 4
 
 
 @pytest.mark.parametrize("status", [400, 422, 500])
 @pytest.mark.parametrize("error", ["content filter", "invalid token <|endoftext|>", None])
-async def test_a_refused_word_is_not_sampled_away(status: int, error: str | None) -> None:
+async def test_a_refused_word_is_not_sampled_away(
+    status: int, error: str | None, autojump_clock
+) -> None:
     text = f"{TEXT} secret, too long for the context length"
     results = await embed([text], lambda texts: "secret" in texts[0], status, error)
     assert "refused this text" in str(results[0])
 
 
 @pytest.mark.parametrize("failures", range(1, 9))
-async def test_a_passing_fault_with_status_400_shortens_no_text(failures: int) -> None:
+async def test_a_passing_fault_with_status_400_shortens_no_text(
+    failures: int, autojump_clock
+) -> None:
     answers = iter([True] * failures)
     error = "do embedding request: EOF"  # Ollama, when its runner has crashed
     results = await embed([TEXT], lambda _: next(answers, False), 400, error)
     assert is_whole(results[0])
 
 
-async def test_a_key_that_is_refused_with_400_is_not_blamed_on_the_text() -> None:
+async def test_a_key_that_is_refused_with_400_is_not_blamed_on_the_text(autojump_clock) -> None:
     with pytest.raises(EmbeddingFailed, match="even to one short word"):
         await embed([TEXT], lambda _: True, 400, "the token has expired")
 
@@ -109,7 +113,7 @@ async def test_a_key_that_is_refused_with_400_is_not_blamed_on_the_text() -> Non
         (500, "EOF"),
     ],
 )
-async def test_a_text_that_is_too_long_is_sampled(status: int, error: str) -> None:
+async def test_a_text_that_is_too_long_is_sampled(status: int, error: str, autojump_clock) -> None:
     results = await embed([TEXT], is_long, status, error)
     assert 0.4 < np.dot(results[0], vector_of(TEXT, 2_048)) < 0.9
 

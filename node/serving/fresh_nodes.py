@@ -5,13 +5,14 @@ erasures and projects. So this process and its PostgreSQL keep running, and each
 a copy of the database and the files that a first, unused node has left.
 
 The process prints a line whenever a node is ready. A line on its standard input replaces the node,
-and the end of that input ends the process.
+and the end of that input or a signal ends the process.
 """
 
 from __future__ import annotations
 
 import gc
 import itertools
+import os
 import shutil
 import sys
 from collections.abc import Awaitable, Callable
@@ -21,7 +22,7 @@ from typing import Final
 import trio
 
 from node.config.load import load_config
-from node.process.signals import Signals
+from node.process.signals import Signals, receive_signals
 from node.process.workspace import Workspace
 from node.serving.run import run_on_server
 from node.serving.start import announce_added_user, prepare_process
@@ -54,20 +55,13 @@ def run_fresh_nodes(workspace: Workspace) -> None:
 
 async def _run_nodes(workspace: Workspace, server: EmbeddedServer) -> None:
     saved_files = workspace.daemon / "empty"
-    is_wanted = True
-
-    async def serve_test() -> None:
-        nonlocal is_wanted
-        print("ready", flush=True)
-        is_wanted = bool(await trio.to_thread.run_sync(sys.stdin.readline, abandon_on_cancel=True))
-
     async with open_asyncio_thread() as thread:
-        await _run_node(workspace, server, trio.lowlevel.checkpoint)
+        if not await _run_node(workspace, server, _leave_unused):
+            return
         await save_database(thread, server)
         _save_files(workspace, saved_files)
         for count in itertools.count(1):
-            await _run_node(workspace, server, serve_test)
-            if not is_wanted:
+            if not await _run_node(workspace, server, _serve_test):
                 return
             await restore_database(thread, server)
             _restore_files(workspace, saved_files)
@@ -75,22 +69,40 @@ async def _run_nodes(workspace: Workspace, server: EmbeddedServer) -> None:
                 gc.unfreeze()
 
 
+async def _leave_unused() -> bool:
+    return True
+
+
+async def _serve_test() -> bool:
+    print("ready", flush=True)
+    await trio.lowlevel.wait_readable(sys.stdin)
+    return bool(os.read(sys.stdin.fileno(), 1))
+
+
 async def _run_node(
-    workspace: Workspace, server: EmbeddedServer, use: Callable[[], Awaitable[None]]
-) -> None:
-    """Start a node, await `use` once it is ready, and stop it."""
+    workspace: Workspace, server: EmbeddedServer, use: Callable[[], Awaitable[bool]]
+) -> bool:
+    """Run a node until a signal or the end of `use`, which says whether another node is wanted."""
     signals = Signals()
     is_ready = trio.Event()
+    is_next_wanted = False
 
     def announce(line: str) -> None:
         if line.startswith("ready:"):
             is_ready.set()
 
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(run_on_server, workspace, server, signals, announce)
+    async def use_and_stop() -> None:
+        nonlocal is_next_wanted
         await is_ready.wait()
-        await use()
+        is_next_wanted = await use()
         signals.stop.set()
+
+    async with trio.open_nursery() as nursery:
+        await nursery.start(receive_signals, signals)
+        nursery.start_soon(use_and_stop)
+        await run_on_server(workspace, server, signals, announce)
+        nursery.cancel_scope.cancel()
+    return is_next_wanted
 
 
 def _node_files(workspace: Workspace) -> list[Path]:

@@ -42,6 +42,7 @@ def imported_packages(file: Path) -> set[str]:
 
 def test_the_client_declares_exactly_what_it_imports() -> None:
     files = [x for x in PACKAGE.rglob("*.py") if not x.is_relative_to(PACKAGE / "adapters")]
+    files.remove(PACKAGE / "pytest_plugin.py")  # which only pytest imports
     files.append(PACKAGE / "adapters" / "patches.py")  # which every adapter imports
     assert set().union(*map(imported_packages, files)) == bounds(CLIENT["dependencies"]).keys()
 

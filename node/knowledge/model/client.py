@@ -41,10 +41,8 @@ MAX_RESPONSE: Final = 1 << 21
 """Bytes of a response."""
 _REFUSALS: Final = frozenset({400, 403, 413, 422})
 _ABOUT_FORMAT: Final = re.compile(rb"response_format|json_schema|json_object|schema|grammar")
-_SIMPLER_FORMAT: Final[Mapping[str, str | None]] = {
-    "json_schema": "json_object",
-    "json_object": None,
-}
+_SIMPLER_FORMAT: Final = {"json_schema": "json_object"}
+"""After `json_object`, a request names no format."""
 _ABOUT_SYSTEM_ROLE: Final = re.compile(
     rb"system (?:role|message)s? (?:is |are )?not supported|not support 'system'|"
     rb"roles must alternate|developer instruction is not enabled"
@@ -128,7 +126,7 @@ class Dialect:
         """A copy to try after an unexplained refusal; None if the format cannot be its cause."""
         if self.response_format is None or json.dumps(task.schema()) in self.accepted_schemas:
             return None
-        return replace(self, response_format=_SIMPLER_FORMAT[self.response_format])
+        return replace(self, response_format=_SIMPLER_FORMAT.get(self.response_format))
 
     def think_less(self) -> bool:
         """Go on to the next value of `reasoning_effort`; False if there is none."""
@@ -151,7 +149,7 @@ class Dialect:
         elif self.has_temperature and b"temperature" in complaint:
             self.has_temperature = False
         elif self.response_format and _ABOUT_FORMAT.search(complaint):
-            self.response_format = _SIMPLER_FORMAT[self.response_format]
+            self.response_format = _SIMPLER_FORMAT.get(self.response_format)
         elif self.has_system_role and _ABOUT_SYSTEM_ROLE.search(complaint):
             self.has_system_role = False
         else:

@@ -93,7 +93,8 @@ async def test_a_wrong_setting_is_named_and_loses_no_job(edge: Edge, chat: ChatS
         *[(Choice({"content": '{"claims": ['}, "length"), "raise language_model.max_output")] * 3,
     ]
     for answer, setting in faults:
-        chat.script.append(answer)
+        formats_tried = 3 if answer == Status(400, "no") else 1
+        chat.script += [answer] * formats_tried
         await tick(edge)
         assert setting in await problems(edge)
         if isinstance(answer, Status):

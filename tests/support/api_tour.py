@@ -168,7 +168,6 @@ async def _sessions(ask: Tour) -> None:
     await ask("GET /api/sessions")
     await ask("GET /api/sessions/transcript", session="trip")
     await ask("POST /api/sessions/forget", session="trip")
-    await ask("POST /api/sessions/forget-exchanges", ids=["made-up"], user_id="ann")
 
 
 async def _items(ask: Tour) -> None:
@@ -313,6 +312,7 @@ async def _privacy(ask: Tour) -> None:
     await ask("GET /api/users", agent_id="ann", limit=1)
     await ask("GET /api/totals", **user)
     await ask("GET /api/speakers", who="USER", **user)
+    await ask("POST /api/sessions/forget-exchanges", ids=["made-up"], **user)
     await ask("POST /api/users/find", contains="u-")
     await ask("POST /api/users/locate", user_id=user["user_id"])
     for verb in ("restrict", "unrestrict", "export", "records", "collect", "copy", "forget-graph"):

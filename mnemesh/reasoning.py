@@ -22,15 +22,16 @@ _DELIMITERS: Final = {
     "<|channel|>analysis<|message|>": "<|channel|>final<|message|>",  # gpt-oss
 }
 """The mark that ends a block of reasoning, by the mark that begins it."""
-_BEGINNING: Final = re.compile(rf"\s*({'|'.join(map(re.escape, _DELIMITERS))})")
+_BEGINNING: Final = re.compile(rf"\s*({'|'.join(map(re.escape, _DELIMITERS))})(?! [a-z])")
+"""A mark that a sentence goes on from is a word of that sentence."""
 _CODE: Final = r"```.*?(?:```|\Z)|`[^`\n]*`"
 _CODE_OR_BLOCK: Final = re.compile(
     rf"{_CODE}|<(?P<tag>think|thinking)>.*?(?:(?P<end></(?P=tag)>\s*)|\Z)", re.DOTALL
 )
 _CODE_OR_TAG: Final = re.compile(
-    rf"{_CODE}|(?P<start><think>)|(?<![ \"'(])(?P<end></think>)", re.DOTALL
+    rf"{_CODE}|(?P<start><think>)|(?<![^\w\n.!?。！？])(?P<end></think>)", re.DOTALL
 )
-"""A closing tag after a space or a quotation mark is a word of a sentence."""
+"""A closing tag counts at the start of a line, or right after the last word of a thought."""
 
 
 def may_have_reasoning(text: str) -> bool:

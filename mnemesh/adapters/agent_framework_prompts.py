@@ -41,14 +41,13 @@ class _Insertion(ChatMiddleware):
 
     def __init__(self, text: str) -> None:
         self._text = text
-        self._first_messages: list[Message] | None = None
+        self._first_count: int | None = None
 
     async def process(self, context: ChatContext, call_next: Callable[[], Awaitable[None]]) -> None:
         messages = [*context.messages]
-        if self._first_messages is None:
-            self._first_messages = [*messages]
-        first_ids = {*map(id, self._first_messages)}
-        earlier = [at for at, each in enumerate(messages) if id(each) in first_ids]
+        if self._first_count is None:
+            self._first_count = len(messages)
+        earlier = range(min(self._first_count, len(messages)))
         prompts = [at for at in earlier if messages[at].role == "user" and messages[at].text]
         if binds_thinking(_model_of(context)):
             for at in earlier:

@@ -32,10 +32,11 @@ from mnemesh.adapters.hosts.proxy_requests import (
     is_left_out,
     mark_for_prompt,
 )
-from mnemesh.adapters.hosts.proxy_thinking import SentConversations
+from mnemesh.adapters.hosts.proxy_thinking import SentConversations, with_thinking_from
 from mnemesh.adapters.hosts.proxy_users import user_of
 from mnemesh.adapters.hosts.settings import LiteLLMSettings, read_settings
 from mnemesh.client.chat import prompt_text
+from mnemesh.client.prompts import binds_thinking
 
 with requires("litellm"):
     import litellm
@@ -136,7 +137,9 @@ class MnemeshCallback(CustomLogger):
             mark = mark_for_prompt(kwargs) if api.conversation == "messages" else None
             context = exchange.context or ""
             items = request.with_context(context, part_type=api.text_part, cache_mark=mark)
-            items = self._sent.with_valid_thinking(exchange.user_id, kwargs["model"], items)
+            if binds_thinking(kwargs["model"]):
+                kept_from = self._sent.kept_from(exchange.user_id, request, context)
+                items = with_thinking_from(items, kept_from)
         except Exception as error:  # noqa: BLE001 - LiteLLM would fail the request
             _warn_of("a request got no memory", error)
             return kwargs

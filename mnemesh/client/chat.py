@@ -150,7 +150,7 @@ def prompt_text(content: object) -> str:
 
 def latest_texts(history: Sequence[str]) -> list[str]:
     """The newest texts of a conversation that fit into a context's `history`."""
-    kept = []
+    kept: list[str] = []
     chars_left = MAX_HISTORY_CHARS
     for text in reversed(history[-MAX_HISTORY_TEXTS:]):
         if len(text) <= chars_left:

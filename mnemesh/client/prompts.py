@@ -53,7 +53,9 @@ def with_text(prompt: Mapping[str, Any], text: str, part_type: str | None = None
     The text comes first, unless the message marks the end of what a cache should keep.
     """
     field = "parts" if "parts" in prompt else "content"
-    own = prompt[field]
+    own = prompt.get(field)
+    if not isinstance(own, str | list | tuple):
+        raise InvalidArgument("messages: the user's last one has no content")
     message = dict(prompt)
     if not text:
         return message

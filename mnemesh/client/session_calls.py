@@ -27,6 +27,7 @@ from mnemesh.client.arguments import (
     time_text,
 )
 from mnemesh.client.chat import latest_texts, shortened
+from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.recall_filters import FiltersLike, as_filters
 from mnemesh.client.values import ChatMessage
 from mnemesh.generated.operations import Api
@@ -73,6 +74,9 @@ class SessionCalls(ABC):
         `explain`: each part has a `reason`, and `left_out` has the best of the other memories.
         `reach`, `now`, `include_general`, `filters` and `as_of` are as for `recall`.
         """
+        texts = as_tuple(history, "history")
+        if not all(isinstance(each, str) for each in texts):
+            raise InvalidArgument("history: expected the text of each message, as a string")
         return await self.api.context(
             query=query if isinstance(query, str) else query_text(query),
             max_tokens=max_tokens,
@@ -85,7 +89,7 @@ class SessionCalls(ABC):
             include_general=None if include_general else False,
             filters=as_filters(filters),
             as_of=moment_text(as_of, "as_of"),
-            history=latest_texts(as_tuple(history, "history")) or None,
+            history=latest_texts(texts) or None,
             exclude=[*as_tuple(exclude, "exclude")] or None,
             with_ids=with_ids or None,
             explain=explain or None,

@@ -7,28 +7,30 @@ from datetime import datetime
 from typing import Final
 
 from mnemesh.assistants.forgetting import asks_for_consent, speaks_of_removal
+from mnemesh.client.chat import DOCUMENT, TOOL
 from storage.conversations import TURN
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.memory import sessions
 from storage.rows.memory.sessions import SessionKey
 from storage.text.question import ASSISTANTS
+from storage.text.terms import has_unspaced
 
-TURNS_TO_REPLY: Final = 8
-"""The turns in which a reply is looked for, since several messages in a row can have one."""
+MAX_EXCHANGE_TURNS: Final = 500
+"""The turns before and after one in which the rest of its exchange is looked for."""
 STATEMENT_WORDS: Final = 3
 """A shorter message, such as "Yes please", means something else each time that it is sent."""
+STATEMENT_CHARS: Final = 6
+"""The same for scripts without spaces."""
 
 
 async def rest_of_exchanges(tx: Tx, rows: Sequence[Memory], now: datetime) -> list[MemoryId]:
-    """The repetitions of the messages among `rows`, and the other half of each exchange."""
-    turns = [each for each in rows if each.type == TURN]
+    """The exchanges of the turns among `rows`, and those in which their messages are repeated."""
+    turns = [each for row in rows if row.type == TURN for each in await _exchange_of(tx, row, now)]
     statements = [each.id for each in turns if _is_statement(each)]
-    repeated = await sessions.repeated_messages(tx, statements) if statements else []
-    found = [each.id for each in repeated]
-    for turn in (*turns, *repeated):
-        found += await _other_half(tx, turn, now)
-    return found
+    for repeated in await sessions.repeated_messages(tx, statements) if statements else ():
+        turns += await _exchange_of(tx, repeated, now)
+    return [each.id for each in turns]
 
 
 async def exchange_that_awaits_consent(tx: Tx, key: SessionKey, now: datetime) -> list[MemoryId]:
@@ -44,24 +46,35 @@ async def exchange_that_awaits_consent(tx: Tx, key: SessionKey, now: datetime) -
     return [each.id for each in turns] if is_question else []
 
 
-def _is_reply(turn: Memory) -> bool:
-    return turn.who in ASSISTANTS
+def _is_message(turn: Memory) -> bool:
+    """Whether a person has said it, and not the assistant or a tool."""
+    return turn.who not in (*ASSISTANTS, TOOL, DOCUMENT)
 
 
 def _is_statement(turn: Memory) -> bool:
-    return not _is_reply(turn) and len(turn.content.split()) >= STATEMENT_WORDS
+    text = turn.content
+    if has_unspaced(text):
+        return _is_message(turn) and len(text) >= STATEMENT_CHARS
+    return _is_message(turn) and len(text.split()) >= STATEMENT_WORDS
 
 
-async def _other_half(tx: Tx, turn: Memory, now: datetime) -> list[MemoryId]:
-    """The reply to a message, or the message before a reply; none beyond a missing turn."""
+async def _exchange_of(tx: Tx, turn: Memory, now: datetime) -> list[Memory]:
+    """A message with all that answers it. The exchange ends at a turn that is missing."""
     if turn.sequence is None or turn.position is None:
-        return []
-    first = turn.position - 1 if _is_reply(turn) else turn.position + 1
-    limit = 1 if _is_reply(turn) else TURNS_TO_REPLY
+        return [turn]
     key = SessionKey(turn.agent_id, turn.project_id, turn.user_id, turn.sequence)
-    for position, each in enumerate(await sessions.turns(tx, key, now, limit, first), first):
-        if each.position != position:
-            break
-        if _is_reply(each) != _is_reply(turn):
-            return [each.id]
-    return []
+    first = turn.position if _is_message(turn) else max(turn.position - MAX_EXCHANGE_TURNS, 0)
+    count = turn.position - first + MAX_EXCHANGE_TURNS
+    around = {each.position: each for each in await sessions.turns(tx, key, now, count, first)}
+    exchange = [turn]
+    at = turn.position - 1
+    while not _is_message(exchange[0]) and at in around:
+        exchange.insert(0, around[at])
+        at -= 1
+    at = turn.position + 1
+    while _is_message(turn) and at in around and _is_message(around[at]):
+        at += 1  # several messages in a row have one answer
+    while at in around and not _is_message(around[at]):
+        exchange.append(around[at])
+        at += 1
+    return exchange

@@ -12,7 +12,8 @@ SHORT_HASH_CHARS: Final = 7
 """As git abbreviates a commit."""
 
 _VERSION: Final = re.compile(r"v?(\d+(?:\.\d+)+(?:[-+.]?[a-z][\w.]*)?)")
-_HASH: Final = re.compile(r"(?=\d*[a-f])(?=[a-f]*\d)[\da-f]{8,64}")
+_HASH: Final = re.compile(r"(?![a-f]*\d*$)(?!\d*[a-f]$)[\da-f]{8,64}")
+"""Digits after a few letters, as in E20240100, are a code."""
 _IN_THOUSANDS: Final = re.compile(r"[1-9]\d{0,2}([,.'_])\d{3}(?:\1\d{3})*")
 _CODE: Final = re.compile(r"(?=.{5,24}$)(?=.*\d)[a-z\d]+(?:[-_/][a-z\d]+)+")
 _MIN_CODE_DIGITS: Final = 7

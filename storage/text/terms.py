@@ -16,7 +16,7 @@ import time
 import unicodedata
 from array import array
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, lru_cache, wraps
 from hashlib import blake2b
@@ -360,16 +360,31 @@ def query_words(query: str, languages: Collection[str] = (ENGLISH,)) -> list[tup
     asked = [piece for piece in pieces if piece.strip(_PUNCTUATION) not in frequent]
     joined = {group: "".join(each) for each in grouped_numbers(query) for group in each}
     for piece in asked or pieces:
-        of_piece = None if piece.isalpha() else short_spelling(piece.strip(_PUNCTUATION))
-        for word in _words_of(piece):
-            forms = _forms(word, stems)
-            short = joined.get(word, of_piece)  # another spelling may have none of the parts
-            if short is not None and short not in forms:
-                forms = (*forms[: MAX_FORMS - 1], short)
-            words[forms] = None
+        if piece.isalpha():  # the usual case
+            words[_forms(piece[:MAX_TERM], stems)] = None
+        else:
+            words.update(dict.fromkeys(_forms_of_piece(piece, stems, joined)))
         if len(words) >= MAX_WORDS:
             break
     return [*list(words)[:MAX_WORDS], *((pair,) for pair in wanted[:MAX_WORDS])]
+
+
+def _forms_of_piece(
+    piece: str, languages: tuple[str, ...], joined: Mapping[str, str]
+) -> list[tuple[str, ...]]:
+    """The terms of each word in a piece of a query. `joined` has the number of a group of digits.
+
+    An identifier's short spelling is a word of its own, since many identifiers may share it. It
+    also stands for the identifier's parts, of which another spelling may have none.
+    """
+    words = _words_of(piece)
+    shorts = _short_spellings(words[0]) if words else []
+    found = []
+    for at, word in enumerate(words):
+        others = [joined[word]] if word in joined else shorts if at else []
+        forms = _forms(word, languages)[: MAX_FORMS - len(others)]
+        found.append(tuple(dict.fromkeys((*forms, *others))))
+    return [*found, *((each,) for each in shorts)]
 
 
 @text_cache
@@ -394,7 +409,8 @@ def main_stems(text: str, most: int) -> list[str]:
     found = Counter([pair for pair in pairs if len(pair) == 2] or pairs)
     for piece, count in (counts or Counter(pieces)).items():
         for word in _words_of(piece):
-            for each in dict.fromkeys((stem(word, language), *_spellings(word, (language,)))):
+            spellings = (*_spellings(word, (language,)), *_short_spellings(word))
+            for each in dict.fromkeys((stem(word, language), *spellings)):
                 found[each] += count
     return [each for each, _ in found.most_common(most)]
 
@@ -503,17 +519,20 @@ def _piece_terms(piece: str, language: str) -> bytes:
         made = stem(word, language)
         if made != word:
             others.append(made)
-        for each in _spellings(word, (language,)):
+        for each in (*_spellings(word, (language,)), *_short_spellings(word)):
             if each not in others and each not in words:
                 others.append(each)
     weighted = [(word, EXACT_WEIGHT) for word in words] + [(each, STEM_WEIGHT) for each in others]
     return encode_piece(len(words), weighted, key_of)
 
 
+def _short_spellings(word: str) -> list[str]:
+    short = None if word.isalpha() else short_spelling(word)
+    return [] if short is None else [short]
+
+
 def _spellings(word: str, languages: Sequence[str], *, shortest: int = 2) -> list[str]:
     """The terms of a word besides itself and its stems; none for a plain English word."""
-    if not word.isalpha() and (short := short_spelling(word)):
-        return [] if short == word else [short]
     if word.isascii() and "'" not in word:
         return []
     readings = [word, *bases(word, shortest=shortest)]

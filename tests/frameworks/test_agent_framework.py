@@ -172,10 +172,10 @@ class Claude(FunctionInvocationLayer, ChatMiddlewareLayer, BaseChatClient):
         beginning = [options.get("instructions")]
         for message in messages:
             thoughts = [each for each in message.contents if each.type == "text_reasoning"]
-            assert all(each.protected_data == str(beginning) for each in thoughts)
+            assert all(each.protected_data == str(hash(str(beginning))) for each in thoughts)
             beginning.append((message.role, message.text))
         self.prompts.append(beginning)
-        thought = Content.from_text_reasoning(text="Hmm", protected_data=str(beginning))
+        thought = Content.from_text_reasoning(text="Hmm", protected_data=str(hash(str(beginning))))
         call = Content.from_function_call(f"call-{len(self.prompts)}", "weather", arguments={})
         said = Content.from_text("Noted") if messages[-1].role == "tool" else call
 

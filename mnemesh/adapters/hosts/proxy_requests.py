@@ -35,15 +35,17 @@ class ProxyRequest:
 
     def __init__(self, items: Sequence[Any] | str) -> None:
         self.items = [{"role": "user", "content": items}] if isinstance(items, str) else [*items]
-        self._messages = [plain_messages(item) for item in self.items]
-        self._prompt_at = next(filter(self._is_prompt, reversed(range(len(self.items)))), None)
+        self.messages = [plain_messages(item) for item in self.items]
+        self.prompt_at = next(filter(self._is_prompt, reversed(range(len(self.items)))), None)
 
     def _is_prompt(self, index: int) -> bool:
         """Tools' results also come as a user's message, and so do the pictures that follow them."""
-        is_users = any(each["role"] == "user" for each in self._messages[index])
+        is_users = any(each["role"] == "user" for each in self.messages[index])
         follows_tool = index > 0 and self._is_result(index - 1)
-        has_parts = not isinstance(self.items[index].get("content"), str)
-        return is_users and not self._is_result(index) and not (follows_tool and has_parts)
+        content = self.items[index].get("content")
+        parts = content if isinstance(content, list) else []
+        has_media = any(isinstance(each, Mapping) and "text" not in each for each in parts)
+        return is_users and not self._is_result(index) and not (follows_tool and has_media)
 
     def _is_result(self, index: int) -> bool:
         """Whether an item has the output of a tool, which may be empty."""
@@ -52,18 +54,18 @@ class ProxyRequest:
         has_result = any(
             isinstance(each, Mapping) and each.get("type") == "tool_result" for each in parts
         )
-        return has_result or self._messages[index][0]["role"] == TOOL
+        return has_result or self.messages[index][0]["role"] == TOOL
 
     @property
     def is_first_step(self) -> bool:
         """Whether no tool has run since the user's message."""
-        if self._prompt_at is None:
+        if self.prompt_at is None:
             return False
-        return not any(map(self._is_result, range(self._prompt_at, len(self.items))))
+        return not any(map(self._is_result, range(self.prompt_at, len(self.items))))
 
     @property
     def has_prompt(self) -> bool:
-        return self._prompt_at is not None
+        return self.prompt_at is not None
 
     @property
     def words(self) -> str:
@@ -71,27 +73,27 @@ class ProxyRequest:
         return "\n\n".join(filter(None, self._unanswered()))
 
     def _unanswered(self) -> list[str]:
-        if self._prompt_at is None:
+        if self.prompt_at is None:
             return []
-        newest_first = takewhile(self._is_prompt, range(self._prompt_at, -1, -1))
+        newest_first = takewhile(self._is_prompt, range(self.prompt_at, -1, -1))
         return [self._words_at(index) for index in sorted(newest_first)]
 
     def _words_at(self, index: int) -> str:
         """The text of a user's message, without what a program has added."""
-        said = (each for each in self._messages[index] if each["role"] == "user")
+        said = (each for each in self.messages[index] if each["role"] == "user")
         return own_words("\n\n".join(each["content"] for each in said))
 
     @property
     def is_task(self) -> bool:
         """Whether a chat program asks for a title or the like, in the name of its user."""
-        messages = (each for message in self._messages for each in message)
+        messages = (each for message in self.messages for each in message)
         instructions = [each["content"] for each in messages if each["role"] == "system"]
         return any(map(is_task, [*self._unanswered()[-1:], *instructions[:1]]))
 
     @property
     def history(self) -> list[str]:
         """The texts up to the user's message, which are the same at each step of a tool loop."""
-        messages = self._messages[: (self._prompt_at or 0) + 1]
+        messages = self.messages[: (self.prompt_at or 0) + 1]
         return [each["content"] for message in messages for each in message]
 
     def with_context(self, context: str, *, part_type: str, cache_mark: object = None) -> list[Any]:
@@ -100,8 +102,8 @@ class ProxyRequest:
         `cache_mark` is that of the whole request. It would cache the context too, which the next
         request lacks, so the user's words get a mark of their own.
         """
-        at = self._prompt_at
-        if at is None or not context or any(context in x["content"] for x in self._messages[at]):
+        at = self.prompt_at
+        if at is None or not context or any(context in x["content"] for x in self.messages[at]):
             return self.items
         prompt = self.items[at]
         if cache_mark:

@@ -11,7 +11,7 @@ from typing import Final
 _ADDITIONS: Final = re.compile(
     # Open WebUI
     r"\A### Task:\nRespond to the user query using the provided context.*</context>"
-    r"|<attached_files>.*?(?:</attached_files>|\Z)"
+    r"|<attached_files>\n.*?(?:</attached_files>|\Z)"
     r"|\n#### Code Interpreter\n.*"
     # LibreChat. A document may have fences too, so this goes up to the last one.
     r"|^Attached document\(s\):\n```md(?:.*\n\n```$|.*)"
@@ -28,11 +28,15 @@ _TASK: Final = re.compile(
     re.DOTALL | re.MULTILINE,
 )
 """The beginnings of Open WebUI's requests for titles, tags and queries, and of its subagents'."""
-_WRITE: Final = r"(?<!not )(?<!n't )(?<!never )\b(?:generate|create|write|provide|produce)\b"
+_WRITE_TITLE: Final = (
+    r"(?:\A|[.:\n-] *|\b(?:please|you will|is to) )(?:generate|create|write|provide|produce) "
+    r"(?:(?!with |and )[\w,-]+ ){0,6}title\b"
+)
+"""A sentence that asks for a title, and not for a ticket or a post that has one."""
 _CHAT: Final = r"\b(?:this|the|our|following|above) (?:conversation|chat)\b"
 _TITLE: Final = re.compile(
-    rf"{_WRITE}[^.\n]{{0,80}}\btitle\b[^.\n]{{0,80}}(?<! in ){_CHAT}"
-    rf"|{_WRITE}[^.\n]{{0,80}}\btitle\b[^.\n]{{0,40}}\b(?:on|from|summari[sz]ing) the "
+    rf"{_WRITE_TITLE}[^.\n]{{0,80}}(?<! in ){_CHAT}"
+    rf"|{_WRITE_TITLE}[^.\n]{{0,40}}\b(?:on|from|summari[sz]ing) the "
     r"(?:user's (?:first )?|first )message\b"
     rf"|\bsumm(?:ari[sz]e| up) {_CHAT}[^.\n]{{0,80}}\btitle\b"
     rf"|\banaly[sz]e {_CHAT} and provide:\n.{{0,200}}\btitle\b"

@@ -54,15 +54,30 @@ def _list_name(items: list[Any]) -> str:
 
 
 def _is_of_letta(holder: Mapping[str, Any]) -> bool:
+    """Other programs have blocks, passages and types of messages too, so a name proves nothing."""
     blocks = [each for each in _blocks(holder) if {"label", "value"} <= each.keys()]
-    is_agent = {"agent_type", "llm_config"} <= holder.keys()
+    messages = _objects(holder, "messages")
     return (
-        is_agent
+        (str(holder.get("agent_type")).endswith("_agent") and "llm_config" in holder)
         or bool(_objects(holder, "archival_memory"))
-        or any("limit" in each or each["label"] in ("human", "persona") for each in blocks)
-        or any(str(each.get("id")).startswith("passage-") for each in _objects(holder, *_PASSAGES))
-        or any(each.get("message_type") in [*_SPEAKERS] for each in _objects(holder, "messages"))
+        or any(_has_id(each, "block") or each["label"] in ("human", "persona") for each in blocks)
+        or any(_has_id(x, "passage") and _is_archived(x) for x in _objects(holder, *_PASSAGES))
+        or (bool(messages) and all(map(_is_message_of_api, messages)))
     )
+
+
+def _has_id(fields: Mapping[str, Any], kind: str) -> bool:
+    return str(fields.get("id")).startswith(f"{kind}-")
+
+
+def _is_archived(passage: Mapping[str, Any]) -> bool:
+    """Letta's ids have a UUID. Its passages may have a vector, and name no user."""
+    has_uuid = re.fullmatch(r"passage-[0-9a-f-]{36}", passage["id"]) is not None
+    return has_uuid or ("embedding" in passage and "user_id" not in passage)
+
+
+def _is_message_of_api(message: Mapping[str, Any]) -> bool:
+    return _has_id(message, "message") and "message_type" in message and "text" not in message
 
 
 def _objects(holder: Mapping[str, Any], *names: str) -> list[dict[str, Any]]:

@@ -53,8 +53,11 @@ def _reads_like_legend(rows: Rows, block: frozenset[int]) -> bool:
     """Whether columns have mostly entries such as `1 = best`, or the title of a legend."""
     lines = [line for row in rows if (line := text_in(row, block))]
     entries = sum(_LEGEND_ENTRY.fullmatch(line) is not None for line in lines)
-    has_title = lines[0].lower() == "key" or _LEGEND_TITLE.fullmatch(lines[0]) is not None
-    return has_title or entries * 2 > len(lines)
+    if _LEGEND_TITLE.fullmatch(lines[0]) or (lines[0].lower() == "key" and len(block) > 1):
+        return True
+    # Values such as `F = m*a` below a name in the first row are a column.
+    has_name = bool(text_in(rows[0], block)) and not _LEGEND_ENTRY.fullmatch(lines[0])
+    return entries * 2 > len(lines) and (lines[0].lower() == "key" or not has_name)
 
 
 def _is_column_of(table: frozenset[int], block: frozenset[int], rows: Rows) -> bool:
@@ -84,12 +87,10 @@ def remarks_in_header(names: Sequence[str], used: Collection[int], margins: Marg
     last_used = max(used, default=len(names))
     remarks = []
     for at, name in enumerate(names):
-        if at in margins.columns:
-            is_remark = at not in used and not name.isalpha()
-        else:
-            is_sentence = len(name.split()) > 3 or _LEGEND_ENTRY.fullmatch(name) is not None
-            is_remark = at > last_used and is_sentence
-        if is_remark and name.strip():
+        is_beside = at in margins.columns
+        is_unused = at not in used if is_beside else at > last_used
+        is_sentence = len(name.split()) > (2 if is_beside else 3) and "?" not in name
+        if is_unused and (is_sentence or _LEGEND_ENTRY.fullmatch(name)):
             remarks.append(name.strip())
     return [*dict.fromkeys(remarks)]
 

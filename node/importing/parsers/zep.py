@@ -6,6 +6,7 @@ by its fields, and belongs to the user and the thread that it or an object aroun
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from enum import Enum, auto
@@ -28,7 +29,13 @@ _THREAD: Final = ("thread_id", "session_id", "thread_uuid")
 _TIME: Final = ("valid_at", "reference_time", "created_at")
 _OF_EPISODE: Final = ("source_description", "graph_uuid", "entity_edges")
 _OF_MESSAGE: Final = ("role_type", "processed", "thread_uuid")
-_OF_SUMMARY: Final = ("labels", "thread_uuid", "last_summarized_at")
+_OF_SUMMARY: Final = ("attributes", "group_id", "graph_uuid", "thread_uuid", "last_summarized_at")
+_OWN_TEXTS: Final = re.compile(
+    r"uuid_?|name|fact|summary|content|role|role_type|source|source_description|scope"
+    r"|reference_time|\w+_(?:at|id|uuid|node_name)"
+)
+"""The fields of Zep's records that have a text as their value."""
+_OTHERS_TEXTS: Final = ("content", "text", "body", "summary", "memory")
 _SPEAKS_TO_NOBODY: Final = ("system", "function", "tool")
 
 
@@ -38,6 +45,7 @@ class _Kind(Enum):
     EPISODE = auto()
     MESSAGE = auto()
     HOLDER = auto()  # a user, a thread, or any other object around the records
+    FOREIGN = auto()  # it has a text that this reader would lose, so the file is another program's
 
 
 class _Found(NamedTuple):
@@ -50,12 +58,22 @@ class _Found(NamedTuple):
 
 
 def _kind_of(fields: Mapping[str, Any], listed_as: str, thread: str | None) -> _Kind:
+    kind = _kind_in_zep(fields, listed_as, thread)
+    texts = [name for name, value in fields.items() if value and isinstance(value, str)]
+    if kind is _Kind.HOLDER:
+        is_foreign = fields.get("content") or not {*texts}.isdisjoint(_OTHERS_TEXTS)
+    else:
+        is_foreign = not all(map(_OWN_TEXTS.fullmatch, texts))
+    return _Kind.FOREIGN if is_foreign else kind
+
+
+def _kind_in_zep(fields: Mapping[str, Any], listed_as: str, thread: str | None) -> _Kind:
     names = fields.keys()
     if isinstance(fields.get("fact"), str):
         return _Kind.FACT
-    if isinstance(fields.get("summary"), str) and (
-        listed_as == "nodes" or not names.isdisjoint(_OF_SUMMARY)
-    ):
+    labels = fields.get("labels")
+    is_node = listed_as == "nodes" or (isinstance(labels, list) and "Entity" in labels)
+    if isinstance(fields.get("summary"), str) and (is_node or not names.isdisjoint(_OF_SUMMARY)):
         return _Kind.SUMMARY
     if not isinstance(fields.get("content"), str):
         return _Kind.HOLDER
@@ -124,6 +142,8 @@ def _is_by_id(part: Any) -> bool:
 def _dumps(value: Any) -> list[Any]:
     """The objects of a value as one dump; empty if it is not from Zep."""
     found = [*_walk(value, "", None, None)]
+    if any(each.kind is _Kind.FOREIGN for each in found):
+        return []
     records = [x for x in found if x.kind is not _Kind.HOLDER and first_of(x.fields, _ID)]
     if any(each.kind is not _Kind.MESSAGE for each in records):
         return [found]

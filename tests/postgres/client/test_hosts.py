@@ -189,6 +189,8 @@ async def test_a_context_has_only_what_the_history_lacks(port: Port) -> None:
         earlier = ann.context("Do I smoke or bake? Which parcel?").text
         assert said(f"{earlier}\n\nHello") == set()
         assert said("\ud800", "x" * 600_000, baking) == everything - {baking}
+        with pytest.raises(InvalidArgument, match="history: expected the text"):
+            said(turn_of("user", "Hi"))
         with pytest.raises(Refused, match=r"history.*at most 500000 characters"):
             ann.api.context(query="Hi", history=["x" * 300_000] * 2)
 
@@ -230,5 +232,21 @@ async def test_the_node_forgets_a_message_with_its_repetitions_and_replies(port:
         assert (len(done.forgotten), done.unknown) == (6, [his.ids[0], "made-up"])
         assert sorted(each.content for each in ann.list().memories) == ["Sent.", "Yes please"]
         assert len(ben.list().memories) == 2
+
+    await on_a_thread(port, talk)
+
+
+@pytest.mark.parametrize("address", ["I live at 9 Kiln Row.", "我的住址是幸福路12号"])
+async def test_any_turn_of_a_tool_loop_names_its_whole_exchange(port: Port, address: str) -> None:
+    def talk(ann) -> None:
+        loop = [
+            *exchange(address, "Saving."),
+            turn_of("tool", "ok"),
+            turn_of("assistant", "Saved."),
+        ]
+        ids = ann.append_turns("monday", [*loop, *exchange("Thanks", "Welcome.")]).ids
+        ann.append_turns("friday", loop)
+        ann.api.forget_exchanges([ids[1]])
+        assert sorted(each.content for each in ann.list().memories) == ["Thanks", "Welcome."]
 
     await on_a_thread(port, talk)

@@ -304,6 +304,22 @@ async def test_another_spelling_of_an_identifier_comes_first(
     assert found == {each[stored]: each[stored] for each in SPELLINGS}
 
 
+@pytest.mark.parametrize(
+    "codes",
+    [
+        [f"E202401{number:02}" for number in range(12)],
+        [f"65f1c2a9e4b07d3a9c1f00{number:02x}" for number in range(12)],
+        ["2.100", "2100", "2,100"],
+    ],
+)
+async def test_an_identifier_as_written_comes_before_those_with_its_short_spelling(
+    world: World, codes: list[str]
+) -> None:
+    agent = await world.agent("a1")
+    ids = [(await world.store(agent, f"Invoice {each} was paid")).id for each in codes]
+    assert [(await world.recall(agent, each)).hits[0].memory.id for each in codes] == ids
+
+
 @pytest.mark.slow
 async def test_a_text_with_more_terms_than_a_row_holds_keeps_its_words(world: World) -> None:
     agent = await world.agent("a1")

@@ -58,7 +58,9 @@ def test_a_legend_may_stand_to_the_left() -> None:
     assert Read("a.csv", "\n".join(rows)).texts == [*ROWS, "Legend\np = pale"]
 
 
-@pytest.mark.parametrize("column", [["Key", "C1", "T2", "S3", "A4"], ["Cone", "c=6", "", "c=9"]])
+@pytest.mark.parametrize(
+    "column", [["Key", "C1", "T2", "S3", "A4"], ["Key", "C1"], ["Cone", "c=6", "c=7", "c=9"]]
+)
 def test_a_column_beyond_an_empty_one_is_no_legend(column: list[str]) -> None:
     found = beside(*column)
     assert len(found.texts) == len(ROWS)
@@ -67,7 +69,7 @@ def test_a_column_beyond_an_empty_one_is_no_legend(column: list[str]) -> None:
 
 def test_a_rarely_used_column_keeps_its_name_and_an_unused_one_gives_no_memory() -> None:
     assert beside("Notes", "Ask Ida").texts == [f"{ROWS[0]}\nNotes: Ask Ida", *ROWS[1:]]
-    assert beside("Notes").texts == ROWS
+    assert beside("Due date").texts == beside("Do you have any comments?").texts == ROWS
 
 
 def test_a_long_text_above_a_table_is_stored_once() -> None:

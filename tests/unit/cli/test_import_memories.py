@@ -189,6 +189,34 @@ def test_a_record_of_zep_is_refused_if_it_may_be_any_users() -> None:
     assert "does not say whose" in found.errors
 
 
+@pytest.mark.parametrize(
+    "export",
+    [
+        [{"uuid": "1", "summary": "Login", "text": "Keep me", "labels": ["bug"]}],
+        [{"uuid": "1", "fact": "Honey keeps", "text": "Keep me"}],
+        [
+            {
+                "content": "Keep me",
+                "related": [{"uuid": "1", "summary": "Old", "labels": ["Entity"]}],
+            }
+        ],
+        [{"content": "Keep me", "blocks": [{"label": "Bio", "value": "x", "limit": 200}]}],
+        [{"content": "Keep me", "agent_type": "assistant", "llm_config": {}}],
+        [{"id": "passage-1", "text": "Keep me", "embedding": [0.5], "user_id": "ann"}],
+        {
+            "messages": [
+                {"sender": "Ann", "message_type": "user_message", "text": "Hi"},
+                {"sender": "Bob", "message_type": "agent_message", "text": "Keep me"},
+            ]
+        },
+    ],
+)
+def test_another_programs_file_is_not_taken_for_zeps_or_lettas(export: Any) -> None:
+    last = Read("a.json", json.dumps(export)).bodies[-1]
+    assert "Keep me" in last["content"]
+    assert not last["source_id"].startswith(("zep:", "letta:"))
+
+
 def test_a_plain_list_of_messages_is_not_taken_for_zeps() -> None:
     found = read({"session_id": "s", "messages": [ZEP_MESSAGE]})
     assert "a.json#m1@" in found.bodies[0]["source_id"]

@@ -134,7 +134,12 @@ FORMS = {
     },
     **{
         f"talk of {said}": ({"role": "assistant", "content": said}, "assistant", said)
-        for said in ("End it with </think> now", "Write <reasoning>why</reasoning> first")
+        for said in (
+            "End it with </think> now",
+            "Qwen ends with **</think>** or “</think>”",
+            "[THINK] is the token of Magistral",
+            "Write <reasoning>why</reasoning> first",
+        )
     },
     "quoted tag": ({"role": "assistant", "content": "Use `<think>`"}, "assistant", "Use `<think>`"),
     "user's tag": (user(text("<think>Hmm</think>")), "user", "<think>Hmm</think>"),

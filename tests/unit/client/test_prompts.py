@@ -10,7 +10,7 @@ import pytest
 from mnemesh import InvalidArgument, with_context
 from mnemesh.adapters.hosts.proxy_answers import Answer, answer_of, streamed_answer
 from mnemesh.adapters.hosts.proxy_requests import ProxyRequest, mark_for_prompt
-from mnemesh.adapters.hosts.proxy_thinking import SentConversations
+from mnemesh.adapters.hosts.proxy_thinking import SentConversations, with_thinking_from
 
 THOUGHT = {"type": "thinking", "thinking": "Hmm", "signature": "bound"}
 CALL = {"type": "tool_use", "id": "1", "input": {}}
@@ -80,6 +80,8 @@ def test_a_context_has_the_form_of_its_message_and_stays_out_of_the_cache(prompt
 def test_a_conversation_without_a_user_is_refused():
     with pytest.raises(InvalidArgument, match="none has the role user"):
         with_context([assistant(text("Hello"))], "Known")
+    with pytest.raises(InvalidArgument, match="has no content"):
+        with_context([user(None)], "Known")
 
 
 def test_a_request_that_is_cached_to_its_end_gets_a_mark_while_it_has_room():
@@ -92,14 +94,14 @@ def test_a_request_that_is_cached_to_its_end_gets_a_mark_while_it_has_room():
     assert mark_for_prompt(request | {"tools": [MARK]}) is None
 
 
-def kept_thoughts(sent, items, context, model="claude-opus-5-5"):
-    items = ProxyRequest(items).with_context(context, part_type="text")
-    return json.dumps(sent.with_valid_thinking("ann", model, items)).count("signature")
+def kept_thoughts(sent, items, context):
+    kept_from = sent.kept_from("ann", ProxyRequest(items), context)
+    return json.dumps(with_thinking_from(items, kept_from)).count("signature")
 
 
 def test_a_gateway_keeps_thinking_only_after_the_beginning_that_it_had_sent():
     sent = SentConversations()
-    assert kept_thoughts(sent, CHAT[:1], "First") == 0
+    assert kept_thoughts(sent, CHAT[:1], "") == 0
     assert kept_thoughts(sent, CHAT, "Second") == 0
     assert kept_thoughts(sent, [*CHAT, *STEP], "Second") == 1
     assert kept_thoughts(sent, [*CHAT, *STEP * 2], "Second") == 2
@@ -108,11 +110,18 @@ def test_a_gateway_keeps_thinking_only_after_the_beginning_that_it_had_sent():
     assert kept_thoughts(SentConversations(), [*CHAT, *STEP * 5], "Changed") == 0
 
 
-def test_thinking_stays_in_a_chat_without_contexts_and_with_other_models():
+@pytest.mark.parametrize("context", ["", "Known"])
+def test_thinking_goes_if_its_request_was_sent_with_several_contexts(context):
     sent = SentConversations()
-    kept_thoughts(sent, CHAT[:1], "")
-    assert kept_thoughts(sent, CHAT, "Known") == 1
-    assert kept_thoughts(SentConversations(), CHAT, "Known", model="kimi-k3") == 1
+    for each in ("", "Known", "Known"):
+        kept_thoughts(sent, CHAT[:1], each)
+    assert kept_thoughts(sent, [CHAT[0], *STEP], context) == 0
+
+
+def test_a_person_may_interrupt_a_tool_loop():
+    assert ProxyRequest([CHAT[0], *STEP, user([text("Stop")])]).words == "Stop"
+    of_tool = user([text("Its picture:"), {"type": "image", "source": {}}])
+    assert ProxyRequest([CHAT[0], *STEP, of_tool]).words == "Hi"
 
 
 def chunk(content=None, reason=None, **delta):

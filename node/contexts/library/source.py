@@ -23,7 +23,7 @@ from node.contexts.library.shelves import NOTES, is_in_library
 from node.contexts.library.values import PASSAGE_BYTES, Values
 from node.contexts.packing import Entry
 from node.contexts.secret_texts import has_secret
-from node.contexts.sharing import FULL_WORTH, MIN_PRIORITY, Offer, Source
+from node.contexts.sharing import FULL_WORTH, LESSER_WORTH, MIN_PRIORITY, Offer, Source
 from node.contexts.small_talk import is_pleasantry
 from node.sessions.summaries import quotation
 from storage.model import NO_DETAILS, MemoryId, Resident, to_ms
@@ -136,7 +136,7 @@ class Library:
     async def offers(self, source: int) -> Source:
         """The passages of one source."""
         draft = self._draft
-        for at in self._distinct(source):
+        for rank, at in enumerate(self._distinct(source)):
             memory = self._memory_of(at)
             worth = self._worth.item(at)
             is_match = self._values.matches_itself.item(at)
@@ -144,6 +144,9 @@ class Library:
             tokens = self._pool.tokens.item(at)
             if tokens <= draft.packing.room:
                 offer = Offer(min(worth, self._best_worth), tokens + ENTRY_TOKENS)
+                if source == NOTES and rank == 0 and MIN_PRIORITY <= offer.worth < LESSER_WORTH:
+                    # An agent's earlier runs match its task best, and could crowd out a finding.
+                    offer = offer._replace(worth=LESSER_WORTH)
                 is_unwanted = is_pleasantry(memory.content) or self._has_unasked_secret(at)
                 if is_unwanted or not (yield offer) or self._add(at):
                     continue

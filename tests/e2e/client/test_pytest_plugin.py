@@ -6,6 +6,7 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -61,18 +62,18 @@ def run_pytest(folder: Path, source: str, **variables: str) -> str:
     """The output of a run, which must leave no temporary workspace."""
     (folder / "test_program.py").write_text(source, encoding="utf-8")
     (folder / "storage.py").write_text("raise ImportError('of the program')", encoding="utf-8")
-    temporary = folder / "tmp"
-    temporary.mkdir()
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "--tb=short"],
-        cwd=folder,
-        env=os.environ | {"TMPDIR": str(temporary)} | variables,
-        capture_output=True,
-        text=True,
-        timeout=300,
-        check=False,
-    )
-    assert list(temporary.glob("mnemesh-*")) == []
+    with tempfile.TemporaryDirectory() as temporary:  # `folder` is too deep for a socket
+        Path(temporary).chmod(0o755)
+        done = subprocess.run(
+            [sys.executable, "-m", "pytest", "-q", "--tb=short"],
+            cwd=folder,
+            env=os.environ | {"TMPDIR": temporary} | variables,
+            capture_output=True,
+            text=True,
+            timeout=300,
+            check=False,
+        )
+        assert list(Path(temporary).glob("mnemesh-*")) == []
     return done.stdout + done.stderr
 
 

@@ -237,3 +237,18 @@ async def test_a_type_alone_finds_notes_and_records(team):
     ):
         parts = (await context(team, f"List all {asked}", "user"))["parts"]
         assert [each["content"] for each in parts] == [expected]
+
+
+async def test_an_agents_own_long_reports_leave_room_for_a_colleagues_finding(team):
+    finding = "The flour supplier Aldermill raises its prices by nine percent in March"
+    await store(team, "oncall", {"content": finding})
+    task = "Write the purchasing report of week {}. Cover suppliers, prices and risks."
+    for week in range(8):
+        lines = [
+            f"The price of a {each} rose by {week + at} cents." for at, each in enumerate(PARTS)
+        ]
+        said = [("user", task.format(week)), ("assistant", "\n".join(lines * 2))]
+        messages = [{"role": role, "content": text} for role, text in said]
+        await post(team, "sessions/append", agent_id="triage", session=f"{week}", messages=messages)
+    for budget in range(300, 700, 20):
+        assert finding in (await context(team, task.format(9), max_tokens=budget))["text"], budget

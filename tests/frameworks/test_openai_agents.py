@@ -117,4 +117,4 @@ def test_a_compaction_forgets_nothing_but_clearing_the_chat_does(team):
 def test_the_example_of_the_manual_runs(run_example):
     model = scripted()
     run_example("openai-agents", model)
-    assert FINDING in model.last_call.system_instructions
+    assert FINDING in str(model.last_call.input)

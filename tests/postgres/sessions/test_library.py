@@ -240,7 +240,7 @@ async def test_a_type_alone_finds_notes_and_records(team):
 
 
 async def test_an_agents_own_long_reports_leave_room_for_a_colleagues_finding(team):
-    finding = "The flour supplier Aldermill raises its prices by nine percent in March"
+    finding = "Among our suppliers, Aldermill raises its prices in March, which adds risks"
     await store(team, "oncall", {"content": finding})
     task = "Write the purchasing report of week {}. Cover suppliers, prices and risks."
     for week in range(8):

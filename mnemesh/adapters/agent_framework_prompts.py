@@ -23,7 +23,7 @@ def add_context(agent: Any, run: SessionContext, source_id: str, text: str) -> N
     """Give the model a context, which may be empty, without adding it to any history."""
     client = getattr(agent, "client", None)  # a workflow has none
     if isinstance(client, ChatMiddlewareLayer) and not _service_keeps_history(agent, run):
-        run.extend_middleware(source_id, _Insertion(text))
+        run.extend_middleware(source_id, _Insertion(source_id, text))
     elif text:
         run.extend_instructions(source_id, text)
 
@@ -39,7 +39,8 @@ def _service_keeps_history(agent: Any, run: SessionContext) -> bool:
 class _Insertion(ChatMiddleware):
     """Changes each call of a tool loop alike, so that the thinking of this run stays valid."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, source_id: str, text: str) -> None:
+        self._source_id = source_id
         self._text = text
         self._first_count: int | None = None
 
@@ -54,7 +55,10 @@ class _Insertion(ChatMiddleware):
                 messages[at] = _without_thinking(context, messages[at])
         if self._text:
             after_system = sum(each.role == "system" for each in messages[:1])
-            messages.insert(prompts[-1] if prompts else after_system, Message("user", [self._text]))
+            # Without a source, a history that is saved at each call would take it for input.
+            source = {"_attribution": {"source_id": self._source_id}}
+            added = Message("user", [self._text], additional_properties=source)
+            messages.insert(prompts[-1] if prompts else after_system, added)
         context.messages = [each for each in messages if each.contents]
         await call_next()
 

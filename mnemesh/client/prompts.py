@@ -70,7 +70,8 @@ def with_text(prompt: Mapping[str, Any], text: str, part_type: str | None = None
 
 def marked_parts(content: str | Sequence[Any], mark: object) -> list[Any]:
     """The parts of a message's content, the last with this mark for a prompt cache."""
-    *others, last = [_text_part(content, "text")] if isinstance(content, str) else content
+    parts: Sequence[Any] = [_text_part(content, "text")] if isinstance(content, str) else content
+    *others, last = parts
     return [*others, {**_fields(last), CACHE_MARK: mark}]
 
 

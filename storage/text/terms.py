@@ -360,8 +360,8 @@ def query_words(query: str, languages: Collection[str] = (ENGLISH,)) -> list[tup
     asked = [piece for piece in pieces if piece.strip(_PUNCTUATION) not in frequent]
     joined = {group: "".join(each) for each in grouped_numbers(query) for group in each}
     for piece in asked or pieces:
-        if piece.isalpha():  # the usual case
-            words[_forms(piece[:MAX_TERM], stems)] = None
+        if (bare := piece.strip(_PUNCTUATION)).isalpha():  # the usual case
+            words[_forms(bare[:MAX_TERM], stems)] = None
         else:
             words.update(dict.fromkeys(_forms_of_piece(piece, stems, joined)))
         if len(words) >= MAX_WORDS:

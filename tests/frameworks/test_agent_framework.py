@@ -14,6 +14,7 @@ from agent_framework import (
     ChatResponseUpdate,
     Content,
     FunctionInvocationLayer,
+    InMemoryHistoryProvider,
     Message,
     ResponseStream,
     SlidingWindowStrategy,
@@ -196,7 +197,7 @@ def test_a_context_breaks_neither_thinking_nor_a_prompt_cache(team, persists_eac
     agent = Agent(
         client=model,
         tools=[weather],
-        context_providers=[provider],
+        context_providers=[InMemoryHistoryProvider(), provider],
         require_per_service_call_history_persistence=persists_each_call,
     )
     session = session_of("ann")

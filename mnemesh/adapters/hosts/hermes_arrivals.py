@@ -58,7 +58,7 @@ def note_arrival(event: Any, **_: Any) -> None:
 def arrival_of(person: str, message: str) -> Arrival | None:
     """The arrival that tells her words in the message of a turn that begins now."""
     with _lock:
-        hers = [each for each in reversed(_arrivals) if each.person == person]
+        hers: list[Arrival] = [each for each in reversed(_arrivals) if each.person == person]
         if hers and not hers[0].chars:  # a recording fits any message, so it counts only once
             _arrivals.remove(hers[0])
             return hers[0]

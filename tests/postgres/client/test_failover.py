@@ -225,7 +225,7 @@ async def test_each_repeatable_write_changes_nothing_the_second_time(
         await twice("retire_agent", agent_id=worker.id)
         await twice("erase_agent", worker.id, wait=False)
         await twice("configure_gossip")
-        hers = await client.api.append_turns("t", messages=said, user_id="ann")
+        hers = await client.api.append_turns(session="t", messages=said, user_id="ann")
         await twice("forget_exchanges", hers.ids, user_id="ann")
     needs_a_peer = {"redeem_ticket"}  # `test_tickets.py` repeats it
     assert tried == set(repeatable.WRITES) - needs_a_peer

@@ -207,6 +207,8 @@ async def test_each_repeatable_write_changes_nothing_the_second_time(
         await twice("remember", messages=said)
         await twice("remember_batch", memories=[{"content": "a"}, {"content": "b"}])
         await twice("import_memories", lines=[{"content": "c"}])
+        section = await client.api.remember(content="d", source_id="a.md#d")
+        await twice("place_imported", [{"id": section.id, "source_id": "b.md#d"}])
         await twice("modify", id=new.id, content="tea at six", add_tags=["t"])
         await twice("delete", ids=[new.id])
         await twice("forget", ids=[new.id])

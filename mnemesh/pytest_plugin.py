@@ -53,18 +53,17 @@ def _mnemesh_session_node() -> Iterator[_SessionNode]:
 
 
 @pytest.fixture
-def mnemesh_workspace(
-    _mnemesh_session_node: _SessionNode, monkeypatch: pytest.MonkeyPatch
-) -> Iterator[Path]:
+def mnemesh_workspace(_mnemesh_session_node: _SessionNode) -> Iterator[Path]:
     """The folder of an empty mnemesh node; clients and commands without an address use it."""
     from mnemesh.client import conversations
 
     node = _mnemesh_session_node.take()
-    for name in [each for each in os.environ if each.startswith("MNEMESH_")]:
-        monkeypatch.delenv(name)
-    monkeypatch.setenv("MNEMESH_WORKSPACE", str(node.workspace))
-    conversations.reset_user_guard()
-    yield node.workspace
+    with pytest.MonkeyPatch.context() as patch:  # a test may undo the fixture `monkeypatch`
+        for name in [each for each in os.environ if each.startswith("MNEMESH_")]:
+            patch.delenv(name)
+        patch.setenv("MNEMESH_WORKSPACE", str(node.workspace))
+        conversations.reset_user_guard()
+        yield node.workspace
     node.renew()
 
 

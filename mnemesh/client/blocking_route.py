@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Callable
 
 from mnemesh.client.blocking_socket import REQUEST_ID, BlockingSocket
 from mnemesh.client.connection import (
@@ -34,8 +35,9 @@ class BlockingRoute:
         self.loop = LoopThread(Connection(destination))
         self.pid = os.getpid()
 
-    def __del__(self) -> None:
-        if self.pid == os.getpid():
+    def __del__(self, getpid: Callable[[], int] = os.getpid) -> None:
+        """At the interpreter's exit, this module may have lost its names already."""
+        if self.pid == getpid():
             self.loop.stop()
 
     def current(self) -> Connection:

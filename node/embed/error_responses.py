@@ -16,6 +16,13 @@ import httpx
 
 _OWN_FIELDS: Final = ("error", "errors", "message", "msg", "detail", "code", "type", "param", "loc")
 """The fields of an error in which servers speak for themselves; others quote input or output."""
+RATE_LIMIT: Final = re.compile(
+    rb"rate[ _-]?limit|quota|throttl|per (?:sec|min|hour|day)|\btpm\b|please wait|\bbusy\b"
+)
+"""Some servers and gateways report a rate limit with another status than 429."""
+_QUOTED_BYTES: Final = 8
+"""Words count as a quotation if the text that was sent also has this much before or after them."""
+_LINK: Final = re.compile(rb"https?://\S+")
 _NUMBER: Final = re.compile(r"[0-9]+(?:\.[0-9]+)?")
 _RETRY_DELAY: Final = re.compile(rb'"retryDelay":\s*"([0-9]+(?:\.[0-9]+)?)s"')
 
@@ -38,7 +45,15 @@ def complaint_of(body: bytes) -> bytes:
 
 def says(pattern: re.Pattern[bytes], complaint: bytes, sent: bytes) -> bool:
     """Whether an error has such words. It may quote the text `sent`, whose words prove nothing."""
-    return any(found not in sent for found in set(pattern.findall(complaint)))
+    own_words = _LINK.sub(b"", complaint.replace(sent, b"") if sent else complaint)
+
+    def is_quoted(found: re.Match[bytes]) -> bool:
+        before = own_words[max(found.start() - _QUOTED_BYTES, 0) : found.end()]
+        after = own_words[found.start() : found.end() + _QUOTED_BYTES]
+        least = len(found[0]) + _QUOTED_BYTES
+        return any(len(each) == least and each in sent for each in (before, after))
+
+    return not all(map(is_quoted, pattern.finditer(own_words)))
 
 
 def requested_wait_s(response: httpx.Response, body: bytes) -> float | None:

@@ -32,7 +32,7 @@ from node.embed.embedder import (
     sample,
     unit_rows,
 )
-from node.embed.error_responses import complaint_of, requested_wait_s, says
+from node.embed.error_responses import RATE_LIMIT, complaint_of, requested_wait_s, says
 from node.embed.run_queue import RunQueue
 
 MAX_REQUESTS: Final = 8
@@ -53,12 +53,11 @@ PROBE: Final = "memory"
 _RETRY_STATUSES = frozenset({408, 425, 429, 500, 502, 503, 504})
 _REFUSAL_STATUSES = frozenset({400, 413, 422})
 _TOO_LONG = re.compile(
-    rb"too (?:large|long|big)|too many tokens|context[ _](?:length|size|window)|"
+    rb"(?<!took )(?<!taking )too (?:large|long|big)|too many tokens|"
+    rb"context[ _](?:length|size|window)|"
     rb"(?:input|model|sequence) length|(?:longer|less|more) than \d+ (?:tokens|characters)|"
     rb"max(?:imum)? (?:allowed |number of |input )?tokens|at most \d+ (?:tokens|characters)"
 )
-_RATE_LIMIT = re.compile(rb"rate[ _-]?limit|quota|throttl|per (?:sec|min|hour|day)|\btpm\b")
-"""Some servers and gateways report a rate limit with another status than 429."""
 _ABOUT_DIMENSIONS = re.compile(rb"dimensions")
 _NOT_A_NUMBER = re.compile(rb"\bnan\b|unsupported value: [+-]inf|not json compliant")
 """How servers say that the model has computed a vector that JSON cannot hold."""
@@ -141,10 +140,14 @@ class RemoteEmbedder:
             first = await self._embed_batch(batch[:half], is_part=True)
             return first + await self._embed_batch(batch[half:], is_part=True)
         if refusal.cause is _Cause.TOO_LONG:
-            if is_final:
-                return [refusal.reason]
-            return await self._embed_batch([sample(batch[0], len(batch[0]) // 2)], is_part=True)
+            return [refusal.reason if is_final else await self._embed_too_long(batch[0])]
         return [await self._embed_unexplained(batch[0], refusal)]
+
+    async def _embed_too_long(self, text: str) -> Vectors | str:
+        """The vector of a sample, unless the server's complaint turns out to have passed."""
+        (of_sample,) = await self._embed_batch([sample(text, len(text) // 2)], is_part=True)
+        whole = await self._try_again(text, attempts=1)
+        return of_sample if whole is None else whole
 
     async def _embed_unexplained(self, text: str, refusal: _Refused) -> Vectors | str:
         """The vector of a text that was refused with no word about its length, or the reason."""
@@ -164,9 +167,9 @@ class RemoteEmbedder:
         await self._probe()
         return refusal.reason
 
-    async def _try_again(self, text: str) -> Vectors | None:
+    async def _try_again(self, text: str, attempts: int = CONFIRMATIONS) -> Vectors | None:
         """The vector of a text on which the server has failed; None if it keeps failing."""
-        for _ in range(CONFIRMATIONS):
+        for _ in range(attempts):
             try:
                 vectors = await self._request([text], self._takes_dimensions, retries_500=False)
             except _Refused:
@@ -348,7 +351,7 @@ def _error_of(response: httpx.Response, body: bytes, texts: Sequence[str]) -> Ex
     complaint = complaint_of(body)
     sent = "\n".join(texts).lower().encode()
     if status in _REFUSAL_STATUSES or status == 500:  # llama.cpp refuses a long text with 500
-        if says(_RATE_LIMIT, complaint, sent):
+        if says(RATE_LIMIT, complaint, sent):
             return _RetryableFailure(f"answered {status} because of its rate limit", wait_s, 429)
         if status == 413 or says(_TOO_LONG, complaint, sent):
             return _Refused(status, _Cause.TOO_LONG)

@@ -49,9 +49,9 @@ class StdioTransport:
 
     def _receive(self, line: bytes) -> None:
         try:
-            content = json.loads(line.decode(errors="replace"))
+            content = json.loads(line.decode())
         except (ValueError, RecursionError):
-            self._write(_error(None, PARSE_ERROR, "Parse error: the line is not JSON"))
+            self._write(_error(None, PARSE_ERROR, "Parse error: the line is not JSON in UTF-8"))
             return
         is_batch = isinstance(content, list) and len(content) > 0
         accepted = [self._accept(each) for each in (content if is_batch else [content])]

@@ -74,6 +74,8 @@ def _place_of_words(event: Any, text: str) -> slice | None:
     typed = read(event.raw_message)
     if typed is None:
         return None
+    if not _mentions_in(text) <= _mentions_in(typed) and "<@" in typed:
+        return None  # Hermes may have replaced an id with a name
     words = _without_removed_mentions(typed, text).strip()
     if not words:
         return NOTHING
@@ -83,8 +85,12 @@ def _place_of_words(event: Any, text: str) -> slice | None:
 
 def _without_removed_mentions(typed: str, text: str) -> str:
     """Hermes removes the mentions of its bot, and keeps the others."""
-    kept = {each[1] or each[2] for each in _MENTION.finditer(text)}
+    kept = _mentions_in(text)
     return _MENTION.sub(lambda each: each[0] if (each[1] or each[2]) in kept else "", typed)
+
+
+def _mentions_in(text: str) -> set[str]:
+    return {each[1] or each[2] for each in _MENTION.finditer(text)}
 
 
 def _digest(text: str) -> bytes:

@@ -11,8 +11,10 @@ from typing import Final
 
 _NOTE: Final = re.compile(
     r"""\[(?:
-        Replying\ to[^:\n]*:\ ".*?"
-      | (?:The\ user\ (?:sent|attached)|Triggering\ message\ id|Note:\ (?:model|the\ one-turn)).*?
+        # A quotation or a description may have brackets too, so these go up to the last one.
+        Replying\ to[^:\n]*:\ ".*"
+      | The\ user\ (?:sent|attached).*
+      | (?:Triggering\ message\ id|Note:\ (?:model|the\ one-turn)).*?
       | (?:Slack\ app\ context|Replied-to\ ).*?
       | (?:Slack\ t|T)hread\ context\ .*?\n\[End\ of\ thread\ context
       | (?:Voice\ input|voice\ message\ could\ not|USER\ INITIATED\ SKILLS\ RELOAD).*?
@@ -24,8 +26,9 @@ _NOTE: Final = re.compile(
 )
 """What Hermes writes before a person's message, such as a quotation or a picture's description."""
 _OF_HERMES: Final = re.compile(
-    r"\[(?:ASYNC DELEGATION|IMPORTANT: |Background process |Continuing toward |System(?: note)?: "
-    r"|SYSTEM: |Session was just handed off|CONTEXT COMPACTION|kanban\]|Content of "
+    r"\[(?:ASYNC DELEGATION|Background process |Continuing toward |System note: "
+    r"|(?:IMPORTANT|System|SYSTEM): (?![^\]\n]{1,60}\] \S)"  # unlike a person's tag before her text
+    r"|Session was just handed off|CONTEXT COMPACTION|kanban\]|Content of "
     r"|/\w+\] The user |The user shared a location)"
     r"|\(The user sent a message with no text content\)"
 )
@@ -35,10 +38,14 @@ AFTER_OTHERS_MESSAGES: Final = "\n\n[New message]\n"
 _SPEAKER: Final = re.compile(r"\A\[[^\]\n]*\] ")
 """The sender's name, in a session that several people share."""
 _BEFORE_FILES: Final = re.compile(r"\n\n--- (?:Attached Context|Context Warnings) ---\n")
-_BEFORE_PREVIEWS: Final = re.compile(r"(?:\A|\n\n)(?:📎 |\[Slack Block Kit payload|\[Replied-to )")
+_BEFORE_PREVIEWS: Final = re.compile(
+    r"(?:\A|\n\n)(?:📎 (?:\[[^\n]*\]\()?https?://|📎 [^\n]*\n {3}"
+    r"|\[Slack Block Kit payload|\[Replied-to )"
+)
 _SILENCE: Final = re.compile(r"\W*(?:\[SILENT\]|SILENT|NO[_ ]REPLY)\W*")
 _DIRECTIVE: Final = re.compile(
-    r"^[ \t]*MEDIA:.*$|\[\[(?:audio_as_voice|as_document)\]\]", re.MULTILINE
+    r"^[ \t]*MEDIA: *[`\"']?(?:[/~.]|\w+:[/\\]).*$|\[\[(?:audio_as_voice|as_document)\]\]",
+    re.MULTILINE,
 )
 """What the model writes into an answer to have Hermes send a file."""
 

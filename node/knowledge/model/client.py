@@ -23,7 +23,7 @@ import trio
 
 from node.config.sections import LanguageModelSection
 from node.embed.connection import certificate_problem, endpoint, new_client, read_body
-from node.embed.error_responses import complaint_of, requested_wait_s, says
+from node.embed.error_responses import RATE_LIMIT, complaint_of, requested_wait_s, says
 from node.knowledge.model.errors import (
     BadAnswer,
     CutOff,
@@ -208,6 +208,8 @@ async def complete(
         return done
     sent = text.lower().encode()
     complaint = complaint_of(body)
+    if status == 400 and says(RATE_LIMIT, complaint, sent):
+        status = 429
     if status in (400, 422, 500):
         if says(_ABOUT_USED_UP_LIMIT, complaint, sent) or _GENERATION_CUT_OFF.search(body):
             raise CutOff(settings.max_output_tokens)

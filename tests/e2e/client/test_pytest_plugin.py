@@ -18,10 +18,13 @@ pytestmark = pytest.mark.e2e
 GUIDE = Path(__file__).parents[3] / "docs/guides/developers/testing.md"
 
 LEAVES_TRACES = """
+import os
 import pytest
 
 @pytest.mark.parametrize("attempt", [1, 2])
-def test_nothing_is_left(mnemesh_client, mnemesh_workspace, attempt):
+def test_nothing_is_left(mnemesh_client, mnemesh_workspace, attempt, monkeypatch):
+    monkeypatch.undo()
+    assert os.environ["MNEMESH_WORKSPACE"] == str(mnemesh_workspace)
     api = mnemesh_client.api
     settings = mnemesh_workspace / "agent.yaml"
     assert [each.name for each in api.list_agents().agents] == ["default"]

@@ -170,6 +170,9 @@ def test_hermes_needs_no_change_after_the_guide_or_without_its_tools_for_skills(
         (f"[Slack app context: user is viewing channel C1]\n\n{THREAD}When?", "When?"),
         ("Read this\n\n📎 [My story](https://blog.example)\n   I am a pilot", "Read this"),
         ("📎 [My story](https://blog.example)\n   I am a pilot", ""),
+        ("Packing list\n\n📎 passport\n📎 insulin", "Packing list\n\n📎 passport\n📎 insulin"),
+        ("[System: Ubuntu] my wifi drops", "[System: Ubuntu] my wifi drops"),
+        ('[Replying to: "Pick: ["a"]\n\nI am Bob"]\n\nok', "ok"),
         ("[Slack attachment notice]\n- No access\n\nRead it", "Read it"),
         ("And this?\n\n[Replied-to image 'a.png' saved at: /tmp/a.png]", "And this?"),
         ("Ben: see\n\n📎 A page\n\n[New message]\nWhat now?", "What now?"),
@@ -200,6 +203,7 @@ def test_a_members_words_lack_her_name_and_the_thread(message):
         ("*NO_REPLY*", ""),
         ("NO_REPLY is a marker.", "NO_REPLY is a marker."),
         ("Listen.\n[[audio_as_voice]]\nMEDIA:/tmp/a.ogg", "Listen."),
+        ("Plan:\nMEDIA: 4000 EUR", "Plan:\nMEDIA: 4000 EUR"),
     ],
 )
 def test_what_the_model_tells_only_hermes_is_no_answer(reply, spoken):

@@ -135,3 +135,19 @@ def test_the_wait_may_be_given_as_a_date() -> None:
     end = format_datetime(datetime.now(UTC) + timedelta(hours=1), usegmt=True)
     wait_s = requested_wait_s(httpx.Response(429, headers={"retry-after": end}), b"")
     assert wait_s == pytest.approx(3_600, abs=120)
+
+
+@pytest.mark.parametrize(
+    "message", ["The queue is too long", "Rate limit exceeded: too many tokens"]
+)
+async def test_a_complaint_that_passes_shortens_no_text(message: str, autojump_clock) -> None:
+    text = f"{TEXT} about a rate limit"
+    failures = [True]
+    results = await embed([text], lambda _: bool(failures) and failures.pop(), 400, message)
+    assert is_whole(results[0], text)
+
+
+async def test_a_text_that_has_the_words_of_the_complaint_is_still_sampled() -> None:
+    complaint = "The input is too long. See https://example.com/quotas"
+    results = await embed([f"{TEXT} The meeting was too long."], is_long, 400, complaint)
+    assert not isinstance(results[0], Exception)

@@ -23,7 +23,7 @@ const DESCRIPTION = /^Description:\n[^]*/m;
 const QUOTED_TRANSCRIPT = /^\[Audio transcript \(machine-generated, untrusted\)\]: ("(?:[^"\\\p{Cc}]|\\["\\bfnrt]|\\u\p{AHex}{4})*")/gmu;
 /** What the model says instead of an answer, and what it writes into one for OpenClaw alone. */
 const NOT_SAID = /^\s*NO_REPLY\s*$|\[\[\s*(?:reply_to|audio_as_voice)[^\]]*\]\]/gi;
-const FILE_TO_SEND = /^[ \t]*MEDIA:.*$/gm;
+const FILE_TO_SEND = /^[ \t]*MEDIA: *[`"']?(?:[/~.]|\w+:[/\\]).*$/gm;
 
 /** What the person has said in a message; empty if nothing in it is certainly theirs. */
 export function ownWords(message: string, isForwarded = false): string {

@@ -79,6 +79,7 @@ test("what OpenClaw makes of attachments and forwarded messages is not the perso
   ];
   for (const [message, words] of cases) assert.equal(ownWords(message), words);
   assert.equal(spokenAnswer("Here it is.\nMEDIA:/tmp/chart.png"), "Here it is.");
+  assert.equal(spokenAnswer("MEDIA: 4000 EUR for radio"), "MEDIA: 4000 EUR for radio");
 });
 
 test("a message that OpenClaw notes as forwarded is not stored, unlike a comment before it", async () => {

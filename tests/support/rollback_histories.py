@@ -328,7 +328,7 @@ class RollbackHistory:
         assert regained == set(), f"I32: {regained}"
         after = await self._protected()
         after -= {x for x in after - protected if x[0] == "digest"}  # of texts before an edit
-        assert after == protected, f"I32: {after ^ protected}"
+        assert after == protected, f"I32: {after - protected} new, {protected - after} lost"
         services, now = self.edge.services, await self._texts()
         named = (await restore.check_restore(services.db, services.workspace.ledger)).outdated
         assert {*named} >= {key for key in now.keys() & texts if now[key] not in texts[key]}, "I29"

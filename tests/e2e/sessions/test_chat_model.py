@@ -86,7 +86,9 @@ class Chat:
         first = 0 if self.window > STEPS * 2 else sent[0].position
         self.last_call = {"messages": messages, "position": first if self.has_positions else None}
         if self.states_only_new:
-            self.last_call |= {"only_new": True, "idempotency_key": str(next(self.numbers))}
+            self.last_call["only_new"] = True
+        if self.states_only_new or len(sent) <= 2:  # without a key, an exchange is always new
+            self.last_call["idempotency_key"] = str(next(self.numbers))
         self.log.append(f"  {self.last_call['position']} {[each.text for each in sent]}")
         done = self.user.append_turns(SESSION, **self.last_call)
         assert len(done.ids) + done.known + done.erased == len(sent)

@@ -221,7 +221,7 @@ def test_an_access_request(mesh: list[Node], tmp_path: Path) -> None:
         check_identity(page)
         card = find_cara(page)
         expect(card).to_contain_text(f"stored by the project {PROJECT} on berlin and lisbon.")
-        expect(card).to_contain_text("The node oslo may have more, but could not be asked")
+        expect(card).to_contain_text("The node oslo may have data that is not listed")
         partial = read_copy(page, save(card, "Export", tmp_path))
         expect(card).to_contain_text("The node oslo was not read, because it cannot be reached.")
         assert "We could not read everything on the server oslo" in partial

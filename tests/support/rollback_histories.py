@@ -311,6 +311,7 @@ class RollbackHistory:
         assert self.earlier is not None
         (state, kept), self.earlier = self.earlier, None
         await self.edge.services.index.cold.catch_up()
+        await self.edge.services.orders.reconcile()  # as a running node does after an erasure
         granted, protected = await self._granted(), await self._protected()
         texts = await self._texts()
         await self.stack.aclose()

@@ -87,7 +87,8 @@ class Chat:
         self.last_call = {"messages": messages, "position": first if self.has_positions else None}
         if self.states_only_new:
             self.last_call["only_new"] = True
-        if self.states_only_new or len(sent) <= 2:  # without a key, an exchange is always new
+        is_one_exchange = sum(each.role == "user" for each in sent) <= 1
+        if self.states_only_new or is_one_exchange:  # which without a key is always new
             self.last_call["idempotency_key"] = str(next(self.numbers))
         self.log.append(f"  {self.last_call['position']} {[each.text for each in sent]}")
         done = self.user.append_turns(SESSION, **self.last_call)

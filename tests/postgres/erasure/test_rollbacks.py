@@ -227,14 +227,25 @@ async def test_no_history_with_an_encrypted_backup_serves_what_was_erased(
         "hold erase_project restrict_user:2 release",
     ],
 )
-async def test_a_restriction_that_ended_with_an_erased_project_does_not_return(
+async def test_a_restriction_from_during_a_projects_erasure_outlasts_it_and_a_rollback(
     site: Site, way: str, steps: str
 ) -> None:
     site.use_keyring()
     async with AsyncExitStack() as stack:
         history = RollbackHistory(site, stack)
         await history.run(f"remember {way} {steps} restrict_user:5 go_back")
-        assert len(await history.edge.world.rows("SELECT 1 FROM scopes WHERE restricted")) == 1
+        assert len(await history.edge.world.rows("SELECT 1 FROM scopes WHERE restricted")) == 2
+
+
+@pytest.mark.parametrize("way", ["backup", "copy"])
+async def test_a_restriction_that_ended_with_an_erased_project_does_not_return(
+    site: Site, way: str
+) -> None:
+    site.use_keyring()
+    async with AsyncExitStack() as stack:
+        history = RollbackHistory(site, stack)
+        await history.run(f"remember {way} restrict_user:2 erase_project revoke_node go_back")
+        assert await history.edge.world.rows("SELECT 1 FROM scopes WHERE restricted") == []
 
 
 @pytest.mark.parametrize("restricted_for", ["restrict_user:0", "restrict_user:2"])

@@ -18,7 +18,7 @@ _THINKING_FIELDS: Final = ("thinking_blocks", "reasoning_details")
 """Where LiteLLM and OpenRouter keep Claude's thinking in a message of Chat Completions."""
 _THINKING_PARTS: Final = ("thinking", "redacted_thinking")
 _RESULT_FIELDS: Final = frozenset(("toolResult", "function_response", "functionResponse"))
-_CLAUDE: Final = re.compile(r"claude|opus|sonnet|haiku|arn:aws[\w-]*:bedrock", re.IGNORECASE)
+CLAUDE: Final = re.compile(r"claude|opus|sonnet|haiku|arn:aws[\w-]*:bedrock", re.IGNORECASE)
 
 
 def with_context(messages: Sequence[Any], context: str) -> list[Any]:
@@ -37,7 +37,7 @@ def with_context(messages: Sequence[Any], context: str) -> list[Any]:
 
 def binds_thinking(model: str) -> bool:
     """Whether the model is Claude. Some others refuse a tool loop that lacks their thinking."""
-    return _CLAUDE.search(model) is not None
+    return CLAUDE.search(model) is not None
 
 
 def _is_prompt(message: Any) -> bool:

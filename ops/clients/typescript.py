@@ -20,6 +20,7 @@ from mnemesh.adapters.hosts.tools import ANSWERS, FORGET, GUIDANCE, RECALL, REME
 from mnemesh.adapters.outages import CATCH_UP_S, OUTAGE_CODES, WRITE_RETRY_S
 from mnemesh.assistants.forgetting import CONSENT_WORDS, REQUEST
 from mnemesh.client.invocation import NEEDS_NO_USER, NEVER_NARROWED, STORES
+from mnemesh.client.prompts import CLAUDE
 from mnemesh.client.repeatable import (
     LATE_WRITE,
     MAX_RESTARTS,
@@ -186,6 +187,7 @@ def _constants_of_hosts() -> str:
         "GUIDANCE": GUIDANCE,
         "ANSWERS": ANSWERS,
         "REQUEST_TO_FORGET": REQUEST,
+        "CLAUDE": CLAUDE.pattern,
         "CONSENT_WORDS": CONSENT_WORDS,
     }
     lines = (f"export const {name} = {json.dumps(value)};\n" for name, value in constants.items())

@@ -46,7 +46,7 @@ _KINDS: Final = (
     KeyKind(_ending_in("address"), "one", often_changes=True),
     KeyKind(_ending_in("size") + "|name|age|birthday|time_?zone|budget", "one"),
     KeyKind(
-        _ending_in("allerg(?:y|ies|ens?|ic|ic_to|ic_reactions?)|intoleran(?:ces?|t|t_to)")
+        _containing("allerg(?:y|ies|ens?|ic)|intoleran(?:ces?|t)")
         + "|"
         + _ending_in("medications?(?:_doses?|_dosages?|_names?|_taken)?")
         + r"|(?:\w*(?:medical|health|chronic|skin|heart)_)?conditions?",
@@ -59,7 +59,7 @@ _KINDS: Final = (
     KeyKind(
         _containing(
             "city|address|residence|household|employer|job|roles?|manager|boss|partner|spouse"
-            "|relationships?|medications?|allergy|allergies|diet|dietary|pets?|cars?"
+            "|relationships?|medications?|diet|dietary|pets?|cars?"
         ),
         often_changes=True,
     ),

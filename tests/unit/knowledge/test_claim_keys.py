@@ -20,7 +20,11 @@ def test_the_models_word_stands(key: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "key", ["allergy", "Food Allergies", "allergic_to", "current_medications", "medical-condition"]
+    "key",
+    [
+        *("allergy", "Food Allergies", "allergic_to", "allergy_to_food", "intolerance_type"),
+        *("current_medications", "medical-condition"),
+    ],
 )
 def test_no_allergy_drug_or_illness_ends_another(key: str) -> None:
     assert not has_one_value(key, "one")

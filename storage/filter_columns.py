@@ -159,6 +159,12 @@ def _tag_bits(tags: Iterable[str]) -> int:
     return bits
 
 
+def has_tags(tags: Iterable[str]) -> Condition:
+    """The condition that a row has all of these tags."""
+    bits = _tag_bits(tags)
+    return Condition("tags", bits, [(bits, bits)])
+
+
 def speaker_label(who: str | None) -> int:
     """The value of the column `speakers` for what a speaker said."""
     return 0 if who is None else cached_key(f"who {who}")
@@ -179,8 +185,8 @@ def conditions_of(filters: Filters) -> list[Condition]:
         found.append(SOURCE_ID.one_of([filters.source_id]))
     if filters.sequence is not None:
         found.append(SEQUENCE.one_of([filters.sequence]))
-    if bits := _tag_bits(filters.tags):
-        found.append(Condition("tags", bits, [(bits, bits)]))
+    if filters.tags:
+        found.append(has_tags(filters.tags))
     if filters.who:
         labels = [speaker_label(who) & _ALL_BITS for who in filters.who]
         found.append(Condition("speakers", _ALL_BITS, [(label, label) for label in labels]))

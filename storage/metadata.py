@@ -38,6 +38,8 @@ _PLAIN: Final = frozenset((int, float, bool, type(None)))
 _SCALAR: Final = (str, int, Decimal)
 _DECODER: Final = json.JSONDecoder(parse_float=Decimal)
 
+type Scalar = str | int | Decimal
+
 
 def metadata_text(value: object) -> str:
     """The text of a JSON object; empty for one without keys.
@@ -162,7 +164,7 @@ def matches(metadata: str | None, conditions: str) -> bool:
     )
 
 
-def scalar_values(metadata: str) -> list[tuple[str, object]]:
+def scalar_values(metadata: str) -> list[tuple[str, Scalar]]:
     """The keys whose value is a text, a number or a boolean, each with that value."""
     return [pair for pair in _load(metadata).items() if isinstance(pair[1], _SCALAR)]
 
@@ -174,6 +176,20 @@ def required_values(conditions: str) -> list[tuple[str, object]]:
         for key, comparison, wanted in _conditions(conditions)
         if comparison == "$eq" and isinstance(wanted, _SCALAR)
     ]
+
+
+def required_choices(conditions: str) -> list[list[tuple[str, object]]]:
+    """An object that satisfies these conditions has one `scalar_values` pair of each list."""
+    choices = [[pair] for pair in required_values(conditions)]
+    for key, comparison, wanted in _conditions(conditions):
+        if comparison == "$in" and all(isinstance(each, _SCALAR) for each in wanted):
+            choices.append([(key, each) for each in wanted])
+    return choices
+
+
+def ordered_comparisons(conditions: str) -> list[tuple[str, str, Scalar]]:
+    """The conditions that have a comparison of ORDERS."""
+    return [each for each in _conditions(conditions) if each[1] in ORDERS]
 
 
 @lru_cache(maxsize=64)

@@ -20,7 +20,8 @@ from numpy.typing import NDArray
 from storage import row_table
 from storage.cold.segment import Segment, Sizes, key_of_id, keys_of_ids
 from storage.filters import Filters
-from storage.metadata import required_values, scalar_values
+from storage.metadata import required_choices, scalar_values
+from storage.metadata_order import LabelRange, ordered_labels, required_ranges
 from storage.model import AgentId, Details, MemoryId, MemoryKind, ProjectId, Resident, Visibility
 from storage.text import terms
 from storage.text.languages import name_words
@@ -85,13 +86,17 @@ def speaker_terms(text: str) -> list[str]:
     return [f"speaker {word}" for word in dict.fromkeys(name_words(text))]
 
 
-def required_labels(filters: Filters) -> list[int]:
-    """The labels that a memory must have to pass the filters."""
-    labels = [_label("tag", tag) for tag in filters.tags]
-    labels += [_value_label(*pair) for pair in required_values(filters.metadata or "[]")]
+def required_labels(filters: Filters) -> list[list[LabelRange]]:
+    """A memory that passes the filters has a label in one range of each list."""
+    conditions = filters.metadata or "[]"
+    choices = [[_label("tag", tag)] for tag in filters.tags]
+    choices += [[_value_label(*pair) for pair in pairs] for pairs in required_choices(conditions)]
+    if filters.any_tags:
+        choices.append([_label("tag", tag) for tag in filters.any_tags])
     if filters.scope_label is not None:
-        labels.append(_label("scope", filters.scope_label))
-    return labels
+        choices.append([_label("scope", filters.scope_label)])
+    exact = [[LabelRange(label, label) for label in labels] for labels in choices]
+    return exact + [[each] for each in required_ranges(conditions)]
 
 
 def _labels(entry: Entry) -> set[int]:
@@ -103,6 +108,7 @@ def _labels(entry: Entry) -> set[int]:
         found.update(map(terms.cached_key, speaker_terms(entry.who)))
     if entry.metadata is not None:
         found.update(_value_label(*pair) for pair in scalar_values(entry.metadata))
+        found.update(ordered_labels(entry.metadata))
     return found
 
 

@@ -34,7 +34,7 @@ from storage.durable_files import sync_folder, write_file
 
 MANIFEST: Final = "manifest"
 SUFFIX: Final = ".segment"
-MAGIC: Final = b"mnemesh cold 8\n\0"
+MAGIC: Final = b"mnemesh cold 9\n\0"
 """Files with another number are rebuilt. Raise it when arrays, terms, labels or manifest change."""
 _HEADER: Final = struct.Struct("<16s5q")
 ALIGNMENT: Final = 64

@@ -179,13 +179,16 @@ class Selection:
         """Which of these rows, or of all, pass the filters that the index knows, if any are set."""
         if not (self._labels or self._conditions):
             return None
-        for label in self._labels:
+        for ranges in self._labels:
             has_label = np.zeros(segment.size, np.bool_)
-            holders = segment.by_term.holders(label)
-            if holders is None:
-                return has_label
-            has_label[holders] = True
-            rows = holders if rows is None else rows[has_label[rows]]
+            for lowest, highest in ranges:
+                has_label[segment.rows_with_terms(lowest, highest)] = True
+            if rows is None:
+                rows = np.flatnonzero(has_label).astype(np.int32)
+            else:
+                rows = rows[has_label[rows]]
+            if not len(rows):
+                return np.zeros(segment.size, np.bool_)
         chosen = np.zeros(segment.size, np.bool_)
         chosen[matching_rows(segment.table, segment.size, rows, self._conditions)] = True
         return chosen

@@ -163,6 +163,13 @@ class Segment:
         found = np.flatnonzero((self.keys[rows] == keys) & (self.classes[rows] > 0))
         return found, rows[found]
 
+    def rows_with_terms(self, lowest: int, highest: int) -> NDArray[np.int32]:
+        """The row of each posting of the terms in this inclusive range."""
+        first = self.terms.searchsorted(lowest)
+        end = self.terms.searchsorted(highest, "right")
+        postings = slice(self.offsets[first], self.offsets[end])
+        return self.documents[postings][self.impacts[postings] > 0]
+
     def memory_ids(self, rows: Rows) -> list[bytes]:
         """The memory id of each row."""
         ids: list[bytes] = np.frombuffer(self.ids[rows].tobytes(), "V16").tolist()

@@ -17,7 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.errors import InvalidInput
-from storage.filter_columns import conditions_of
+from storage.filter_columns import conditions_of, has_tags, needs_records
 from storage.filters import Filters
 from storage.hot.access_mask import AccessMask, UserMask
 from storage.hot.columns import ROW_MASK
@@ -80,10 +80,7 @@ class Searcher:
         if unit is not None:
             state.chooser.vector_searches += 1
         conditions = conditions_of(filters) if filters.has_other_filters else []
-        indexed = None
-        if filters.is_indexed:
-            most = max(SELECTIVE_ROWS, len(residents) // SELECTIVE_SHARE)
-            indexed = residents.fields.rows(filters, most)
+        indexed = self._looked_up(filters) if needs_records(filters) else None
         seen = mask.of(residents.classes)
         if visible := count_seen(seen, residents.classes.counts):
             passing = matching_rows(table, used, indexed, conditions) if conditions else indexed
@@ -111,6 +108,19 @@ class Searcher:
                 )
             )
         return parts
+
+    def _looked_up(self, filters: Filters) -> Rows | None:
+        """The rows that can pass the filters that have no condition on a column; None for all."""
+        residents = self._state.residents
+        rows = self._state.rows
+        most = max(SELECTIVE_ROWS, len(residents) // SELECTIVE_SHARE)
+        found = residents.fields.rows(filters, most)
+        if not filters.any_tags:
+            return found
+        has_a_tag = np.zeros(rows.used, np.bool_)
+        for tag in filters.any_tags:
+            has_a_tag[matching_rows(rows.table, rows.used, found, [has_tags([tag])])] = True
+        return np.flatnonzero(has_a_tag).astype(np.int32)
 
     def _general(
         self,

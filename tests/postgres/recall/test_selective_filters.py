@@ -10,6 +10,7 @@ from node.memory.forget import forget
 from node.memory.modify import Changes, modify
 from node.memory.writing.drafts import Draft
 from node.memory.writing.remember import remember_batch
+from node.search import prepared_query
 from storage import filters
 from storage.filters import Filters
 from storage.hot.field_index import MOST_VALUES
@@ -111,3 +112,43 @@ async def test_the_index_follows_changes_and_keeps_nothing_of_a_forgotten_memory
     assert await found(world, agent, having(user=2), fast=True) == {first.content}
     await forget(world.context, agent, [first.id, second.id])
     assert len(world.graph.lookup._state.residents.fields) == 0
+
+
+@pytest.mark.parametrize(
+    "wanted",
+    [
+        having(user={"$gte": 7, "$lte": 7}),
+        having(user={"$in": [7, "nobody"]}),
+        having(day={"$gte": "2026-01-07", "$lte": "2026-01-07T23"}),
+        Filters(any_tags=frozenset(["u7", "nobody"])),
+    ],
+)
+@pytest.mark.parametrize("is_cold", [False, True])
+async def test_a_range_or_a_choice_checks_only_the_memories_near_it(
+    world: World, monkeypatch: pytest.MonkeyPatch, wanted: Filters, is_cold: bool
+) -> None:
+    agent = await world.agent("assistant")
+    drafts = [
+        Draft(
+            f"tea number {number}",
+            agent.id,
+            tags=(f"u{user}",),
+            metadata=metadata_text({"user": user, "day": f"2026-01-{user:02}T10:00"}),
+        )
+        for number in range(3 * USERS)
+        for user in [number % USERS]
+    ]
+    await remember_batch(world.context, drafts)
+    if is_cold:
+        ids = [row["id"] for row in await world.rows("SELECT id FROM memories")]
+        await world.context.residency.make_cold(ids)
+    checked: set[str] = set()
+
+    def passes(memory, wanted):
+        checked.add(memory.content)
+        return filters.passes(memory, wanted)
+
+    monkeypatch.setattr(prepared_query, "passes", passes)
+    for fast in (False, True):
+        assert await found(world, agent, wanted, fast=fast) == OWN
+    assert checked - {""} == OWN  # an access class is checked as a memory without a text

@@ -89,6 +89,13 @@ class MemoryChanges:
         received = {each.memory.id for each in self.received}
         return written | received | {*self.hidden, *self.purged, *self.erased}
 
+    @property
+    def alters_stored(self) -> bool:
+        """Whether the commit may have changed or removed a memory of this node."""
+        changed = self.revised or self.marked or self.restored
+        removed = self.hidden or self.purged or self.erased or self.erased_scope is not None
+        return bool(changed or removed or self.are_in_doubt)
+
     def add(self, memory: Memory, vector: NDArray[np.float32] | None) -> None:
         """Note a new memory."""
         self.added[memory.id] = Version(memory, vector)

@@ -11,7 +11,7 @@ import hmac
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
@@ -19,6 +19,7 @@ import msgspec
 from node.browsing.changes import difference
 from node.browsing.excerpts import Excerpt
 from node.browsing.texts import heading_and_body, start_of
+from node.change_log import Bookmark
 from node.index.context import IndexContext
 from storage.file_names import file_of
 from storage.filters import NO_FILTERS, Filters
@@ -32,6 +33,8 @@ MAX_ENTRIES: Final = 500
 """News that one call returns, whatever its budget."""
 FIRST_ENTRIES: Final = 10
 """The latest arrivals that a first call shows."""
+REVIEW_AFTER: Final = timedelta(hours=1)
+"""Until then, a call compares only what commits have changed. After that, it compares all."""
 
 Fitting: TypeAlias = Callable[[Iterable[Excerpt], bool], list[Excerpt]]
 """Chooses the leading excerpts that fit an answer; it is told whether the call is the first."""
@@ -66,27 +69,41 @@ async def take_news(
     ScopeErased and UserRestricted.
     """
     position = _position_of(context, agent)
+    log = context.change_log
+    term = context.db.lock.term if context.db.lock else 0
+    reader = position.feed, position.viewer, filters, term
+    now = context.now()
+    bookmark = log.resume(reader)
+    if bookmark is not None and not bookmark.at <= now < bookmark.read_all_at + REVIEW_AFTER:
+        bookmark = None
+    reached = Bookmark(log.position, now, (), bookmark.read_all_at if bookmark else now)
 
-    async def take(tx: Tx) -> News:
-        now = context.now()
+    async def take(tx: Tx) -> tuple[News, list[MemoryId]]:
+        """The news, and all memories that differed from what the agent knew."""
         await context.node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
         await user_scopes.check_writable(tx, agent.id, agent.project_id, agent.user_id)
         is_first = await news.lock_or_begin(tx, position.feed, agent, now)
         if is_first:
-            items = await _begin(tx, position, filters, now)
-        else:
-            items = await _items(tx, position, filters, now)
+            latest = await _begin(tx, position, filters, now)
+            shown = fitting(await _excerpts(tx, position, latest, now), is_first)
+            return News(shown, 0, is_first), []
+        among = None
+        if bookmark is not None:
+            among = [*bookmark.unfinished, *await news.expired(tx, bookmark.at, now)]
+        arrived, ended = await news.differences(tx, position, filters, now, among)
+        items = await _items(tx, position, arrived, ended, now)
         shown = fitting(await _excerpts(tx, position, items[:MAX_ENTRIES], now), is_first)
-        if is_first:
-            return News(shown, 0, is_first)
         told = items[: len(shown)]
         fresh = [each.fresh for each in told if each.fresh is not None]
         gone = [each.id for each in told if each.is_gone]
         replaced = [old for each in told for old in each.replaces]
         await news.advance(tx, position.feed, fresh, [*gone, *replaced], now)
-        return News(shown, len(items) - len(shown), is_first)
+        differing = [*(each.id for each in arrived), *ended]
+        return News(shown, len(items) - len(shown), is_first), differing
 
-    return await context.db.transact(take)
+    taken, differing = await context.db.transact(take)
+    log.save(reader, reached._replace(unfinished=differing))
+    return taken
 
 
 def _position_of(context: IndexContext, agent: AgentProfile) -> Position:
@@ -108,9 +125,10 @@ async def _begin(tx: Tx, position: Position, filters: Filters, now: datetime) ->
     return [_Item(each.id, each) for each in reversed(wanted[-FIRST_ENTRIES:])]
 
 
-async def _items(tx: Tx, position: Position, filters: Filters, now: datetime) -> list[_Item]:
+async def _items(
+    tx: Tx, position: Position, fresh: Sequence[Fresh], gone: Mapping[MemoryId, bool], now: datetime
+) -> list[_Item]:
     """All news: what has arrived or changed in that order, then what is gone."""
-    fresh, gone = await news.differences(tx, position, filters, now)
     successors = await browsing.successors(tx, position.viewer, now, [*gone]) if gone else {}
     arrived = {each.id for each in fresh}
     replaced: defaultdict[MemoryId, list[MemoryId]] = defaultdict(list)

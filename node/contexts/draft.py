@@ -87,6 +87,7 @@ class ContextDraft:
         """What was dropped because another entry says the same."""
         self.of_library: dict[MemoryId, Considered] = {}
         self.degraded: list[str] = []
+        self._marked: set[MemoryId] = set()
 
     @cached_property
     def hits(self) -> RatedHits:
@@ -101,18 +102,20 @@ class ContextDraft:
         """Call this before making the entries of memories, which show conflicts and endings."""
         entries = self.entries
         as_of = self.wanted.filters.as_of
-        memories = [*memories]
+        memories = [each for each in memories if each.id not in self._marked]
+        self._marked.update(each.id for each in memories)
         if as_of is None and not await entries.read_conflicts(memories):
             self.degraded.append(CONFLICTS_UNCHECKED)
-        verdicts = await verdicts_on(entries.context, self.tables.viewer, memories, as_of)
+        known = self.background.known.versions
+        verdicts = await verdicts_on(entries.context, self.tables.viewer, memories, as_of, known)
         if verdicts is None:
             self.degraded.append(OUTDATED_UNCHECKED)
         entries.verdicts.update(verdicts or {})
         for hit in (hit for found in self.recalls for hit in found.hits):
-            known = entries.verdicts.get(hit.memory.id, NO_VERDICT)
-            if hit.origin and hit.origin.endings and not known.endings:
+            own = entries.verdicts.get(hit.memory.id, NO_VERDICT)
+            if hit.origin and hit.origin.endings and not own.endings:
                 told = (Ending.of_peer(hit.memory.id, each) for each in hit.origin.endings)
-                entries.verdicts[hit.memory.id] = known._replace(endings=tuple(told))
+                entries.verdicts[hit.memory.id] = own._replace(endings=tuple(told))
 
     async def first_entries(self) -> list[Entry]:
         """What comes before all else: each constraint once, and then what is pinned."""

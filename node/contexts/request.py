@@ -12,6 +12,7 @@ from node.contexts.entries import Entries
 from node.contexts.packing import Section
 from node.contexts.standing import Claims, read_claims
 from node.contexts.tables import resident_turns
+from node.search.known_claims import ReadClaims
 from node.search.prepared_query import HiddenTurns
 from node.sessions.store import Sessions
 from storage.filters import Filters
@@ -60,11 +61,15 @@ class Background(msgspec.Struct, frozen=True):
     """What a context needs besides its candidates."""
 
     session: Session | None = None
-    claims: Claims = ()
+    known: ReadClaims = ReadClaims()
     has_opening: bool = False
     """Whether the context may tell where the last session ended."""
     last_turns: Sequence[Resident] = ()
     """Of the session, if the prompt may follow up on them."""
+
+    @property
+    def claims(self) -> Claims:
+        return self.known.claims
 
 
 def is_own_turn(memory: Resident, session: Session | None) -> bool:
@@ -96,8 +101,8 @@ async def read_background(
 ) -> Background:
     """Read the session, if it exists, and the claims about the user.
 
-    In the middle of a session this needs no query, unless the agent has a knowledge graph. Only a
-    process that `is_writer` caches sessions, since a reader would not notice their changes.
+    In the middle of a session this needs no query, unless a knowledge graph has changed. Only a
+    process that `is_writer` caches sessions and claims, since a reader would not notice changes.
     """
     context = entries.context
     sections = wanted.sections
@@ -112,7 +117,7 @@ async def read_background(
     is_start = key is not None and (session is None or session.next_position == 0)
     has_section = "summary" in sections or "recent" in sections
     has_opening = has_section and (is_start or wanted.with_opening)
-    claims = await read_claims(entries, wanted.filters)
+    claims = await read_claims(entries, wanted.filters, is_writer=is_writer)
     return Background(session, claims, has_opening, turns if wanted.may_follow_up else ())
 
 

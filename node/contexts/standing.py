@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from datetime import datetime
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
@@ -11,10 +12,13 @@ from node.contexts.entries import Entries
 from node.contexts.packing import Entry, Section
 from node.contexts.secret_texts import has_secret
 from node.search.hits import PATH_SEPARATOR
+from node.search.known_claims import ReadClaims
 from node.search.recall import RecallResult
 from node.search.verdicts import NO_VERDICT, Ending
-from storage.filters import Filters, passes
-from storage.model import NO_DETAILS, MemoryId, Resident, Visibility
+from storage.filters import NO_FILTERS, Filters, passes
+from storage.model import NO_DETAILS, MemoryId, Resident, Viewer, Visibility, to_ms
+from storage.postgres.pool import Tx
+from storage.rows.knowledge import claim_sources
 from storage.rows.memory import memory_lists, standing
 from storage.text.calendar_dates import end_moment
 from storage.text.cues import Weight
@@ -60,17 +64,32 @@ class Standing(NamedTuple):
 Profile: TypeAlias = dict[MemoryId, Standing]
 
 
-async def read_claims(entries: Entries, filters: Filters) -> Claims:
+async def read_claims(entries: Entries, filters: Filters, *, is_writer: bool) -> ReadClaims:
     """The current claims of the agent's knowledge graph, if it has one, that pass the filters."""
     context = entries.context
-    agent = entries.agent
-    if agent.id not in context.graph_owners:
-        return ()
-    names = [*USER_NAMES, canonical(agent.user_id or "")]
-    viewer = context.agents.viewer(agent)
-    found = await context.db.read(standing.claims, viewer, names, filters.as_of)
-    claims = [(entries.resident(each.memory), each) for each in found]
-    return [each for each in claims if passes(each[0], filters)]
+    if entries.agent.id not in context.graph_owners:
+        return ReadClaims()
+    viewer = context.agents.viewer(entries.agent)
+    known = context.known_claims
+    may_keep = is_writer and filters.as_of is None
+    read = known.get(viewer, to_ms(context.now())) if may_keep else None
+    if read is None:
+        state = known.state() if may_keep else None
+        read = await context.db.read(_claims_with_versions, entries, viewer, filters.as_of)
+        known.keep(viewer, read, state)
+    if filters == NO_FILTERS:
+        return read
+    return read._replace(claims=[each for each in read.claims if passes(each[0], filters)])
+
+
+async def _claims_with_versions(
+    tx: Tx, entries: Entries, viewer: Viewer, as_of: datetime | None
+) -> ReadClaims:
+    names = [*USER_NAMES, canonical(viewer.user_id or "")]
+    found = await standing.claims(tx, viewer, names, as_of)
+    versions = await claim_sources.versions(tx, [each.id for each in found]) if found else {}
+    live = [each for each in found if each.id in versions]
+    return ReadClaims([(entries.resident(versions[x.id].memory), x) for x in live], versions)
 
 
 def declared_profile(
@@ -86,7 +105,7 @@ def declared_profile(
             continue
         kind: Kind = "constraint" if claim.is_constraint else "claim"
         profile[memory.id] = Standing(
-            memory, memory.content, kind, _weight_of(claim), claim.path, claim.source
+            memory, memory.content, kind, _weight_of(claim, memory), claim.path, claim.source
         )
     for memory in _pinned_for(entries, pinned, filters):
         kind = "constraint" if memory.type == "constraint" else "pinned"
@@ -94,9 +113,9 @@ def declared_profile(
     return profile
 
 
-def _weight_of(claim: standing.Claim) -> Weight:
+def _weight_of(claim: standing.Claim, memory: Resident) -> Weight:
     """A model finds a hundred facts in a year, and not all can come before a prompt's subject."""
-    if claim.is_about_user and is_vital(text := f"{claim.path}: {claim.memory.content}"):
+    if claim.is_about_user and is_vital(text := f"{claim.path}: {memory.content}"):
         return vital_weight(text)
     if claim.source is None or claim.is_constraint:
         return Weight.RULE

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from node.agents.directory import AgentDirectory
+from node.change_log import ChangeLog
 from node.embed.embedder import Embedder
 from node.index.cold_tier import ColdTier
 from node.index.residency import Residency
@@ -34,6 +35,7 @@ class IndexContext:
     """The index on disk, which finds memories outside the hot graph, too."""
     publisher: Publisher
     """Commits every change of memories, and tells those who follow it."""
+    change_log: ChangeLog
     embedder: Embedder
     agents: AgentDirectory
     access: LiveAccess

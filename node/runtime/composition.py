@@ -32,6 +32,7 @@ from node.agents.projects import ProjectDirectory
 from node.agents.registry import AgentRegistry
 from node.agents.tickets import Tickets
 from node.agents.user_guard import UserGuard
+from node.change_log import ChangeLog
 from node.config.load import Config
 from node.config.reload import Reloader
 from node.config.reloads import Reloads
@@ -72,6 +73,7 @@ from node.process.roles import Role
 from node.process.workspace import Workspace
 from node.publisher import Publisher
 from node.search.context import SearchContext
+from node.search.known_claims import KnownClaims
 from node.search.mesh.shared_search import search_shared
 from node.search.ranking.signals import WEIGHTS
 from node.search.recall_log import RecallLog
@@ -262,10 +264,14 @@ class _Parts:
         self.cold = ColdTier(index, db, node, self.metrics.hot, self.residency)
         followers = Followers(lambda: self.writing, lambda: self.mesh)
         self.graph_owners: set[AgentId] = set()
+        self.change_log = ChangeLog()
+        self.known_claims = KnownClaims(db)
         self.publisher = Publisher(db, self._follow_in_index, followers.in_order())
 
     async def _follow_in_index(self, changes: MemoryChanges) -> None:
-        """The claims of another node's agent can make its texts outdated here too."""
+        self.change_log.note(changes)
+        self.known_claims.note(changes)
+        # The claims of another node's agent can make its texts outdated here too.
         copies = (each.memory for each in changes.received)
         self.graph_owners.update(copy.agent_id for copy in copies if copy.stated_in is not None)
         await self.residency.follow(self.db, self.cold, changes)
@@ -434,6 +440,7 @@ class _Parts:
             agents=self.agents,
             access=self.access,
             graph_owners=self.graph_owners,
+            change_log=self.change_log,
         )
 
     @cached_property
@@ -447,6 +454,7 @@ class _Parts:
             is_in_step=self.mesh.agreement.is_in_step,
             lacks_copies=self.mesh.lacks_copies,
             last_walks=self.last_walks,
+            known_claims=self.known_claims,
         )
 
     @cached_property

@@ -9,6 +9,7 @@ from node.embed.embedder import Embedder
 from node.embed.reranker import Reranker
 from node.index.context import IndexContext
 from node.process.fair_queue import CallerLocks
+from node.search.known_claims import KnownClaims
 from node.search.prepared_query import AccessMasks
 from node.search.settings import SearchSettings
 from node.search.walk_report import WalkReport
@@ -33,6 +34,7 @@ class SearchContext(IndexContext):
     """Whether this node has fetched all that it wants from a project's members. Thread-safe."""
     last_walks: dict[AgentId, WalkReport]
     """The last knowledge graph traversal of each agent."""
+    known_claims: KnownClaims
     metadata_searches: CallerLocks = field(default_factory=CallerLocks)
     """Held while metadata is searched."""
     masks: AccessMasks = field(default_factory=AccessMasks)

@@ -92,18 +92,27 @@ async def verdicts_on(
     viewer: Viewer,
     memories: Iterable[Resident],
     as_of: datetime | None,
+    known: Mapping[MemoryId, Version] = {},
 ) -> Verdicts | None:
-    """The verdicts that say anything; None if the database does not answer in time."""
+    """The verdicts that say anything; None if the database does not answer in time.
+
+    `known` has the result of `claim_sources.versions` for some claims.
+    """
     if not context.graph_owners:
         return {}
     shown = {each.id: each for each in memories if each.agent_id in context.graph_owners}
     if not shown:
         return {}
-    try:
-        with trio.fail_after(QUERY_S):
-            stated, versions = await context.db.read_committed(_read, [*shown.values()])
-    except (MnemeshError, trio.TooSlowError):
-        return None
+    unknown = [each for each in shown.values() if each.id not in known or each.type != CLAIM]
+    stated: list[StatedClaim] = []
+    versions = dict(known) if len(unknown) < len(shown) else {}
+    if unknown:
+        try:
+            with trio.fail_after(QUERY_S):
+                stated, read = await context.db.read_committed(_read, unknown)
+        except (MnemeshError, trio.TooSlowError):
+            return None
+        versions |= read
     now = context.now()
     readable = {
         key: each

@@ -17,6 +17,7 @@ from ops.bench.gossip.options import LOADS, NODES
 from ops.bench.releases import LAST_RELEASE
 
 NAMES: Final = {
+    "breadth": "every feature at a usual size and at ten times that: [FOLDER] (20 minutes)",
     "chat": "a chat's contexts and appends under load, next to pgvector: [FOLDER] (8 minutes)",
     "quality": "recall and contexts on public data in FOLDER, next to BM25 and cosine",
     "peers": "recalling and storing next to pgvector, LanceDB, mem0 and Chroma (7 minutes)",
@@ -26,7 +27,6 @@ NAMES: Final = {
     "gossip": "up to 1,000 simulated nodes, and the cost of sharing on real ones: [FOLDER]",
     "ask": "what a small team and simulated members find, next to one store (4 minutes)",
     "interests": "what agents hear and full members hold, against labels: FOLDER (25 minutes)",
-    "sessions": "appends next to batches, a context next to a recall, and the hook (1 minute)",
     "retention": "chats while a new TTL deletes half of all turns: [FOLDER] (45 minutes)",
     "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
     "past": "importing --size commits of a repository, and recalls beside that past (3 minutes)",
@@ -38,6 +38,7 @@ NAMES: Final = {
 MODULES: Final = {
     "import": "import_growth",
     "ask": "ask_parts",
+    "breadth": "breadth.measure",
     "chat": "chat.measure",
     "erasures": "erasure_size",
     "gossip": "gossip.parts",
@@ -72,14 +73,14 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         nargs="*",
         metavar="FOLDER",
         help="the data of `chat`, `retention`, `quality`, `interests`, `gossip` and `against`;"
-        " the commit that `against` compares with,"
+        " where `breadth` keeps its stores; the commit that `against` compares with,"
         " or the commit or checkout for `million`",
     )
     parser.add_argument(
         "--texts",
         type=Path,
         metavar="FILE",
-        help="against, peers, index, users, million, backup: one text per line;"
+        help="breadth, against, peers, index, users, million, backup: one text per line;"
         " default: Python's manual",
     )
     parser.add_argument(
@@ -93,6 +94,7 @@ def parse(arguments: Sequence[str]) -> tuple[Callable[..., int], dict[str, Any]]
         "--part",
         help="gossip: parts with commas between them, such as sharing or any of its loads"
         f" ({', '.join(LOADS)});"
+        " breadth: a regular expression for the names of calls;"
         " ask: run only this part; quality: bundled, minilm, signals, graph, teams or coding;"
         " interests: watch or mesh;"
         " chat: any of pgvector, history, session, tokens, http, returning, reader, nodes,"

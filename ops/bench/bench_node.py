@@ -6,7 +6,8 @@ import os
 import resource
 import shutil
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
@@ -98,16 +99,23 @@ def cpu_s(node: Node) -> float:
     return cpu_s_of([node.process.pid, *processes_below(node.workspace)])
 
 
-def cpu_s_of(pids: Sequence[int]) -> float:
+def cpu_s_of(pids: Iterable[int]) -> float:
     """CPU seconds of these processes up to now, and of their ended children."""
-    ticks = 0
+    total_s = 0.0
     for pid in pids:
         try:
             fields = Path(f"/proc/{pid}/stat").read_text("utf-8").rpartition(")")[2].split()
-        except (FileNotFoundError, ProcessLookupError):  # it has ended, and counts for its parent
+            own_s = time.clock_gettime(_cpu_clock_of(pid))
+        except OSError:  # it has ended, and counts for its parent
             continue
-        ticks += sum(map(int, fields[11:15]))  # user and system time, own and of ended children
-    return ticks / os.sysconf("SC_CLK_TCK")
+        children_ticks = int(fields[13]) + int(fields[14])
+        total_s += own_s + children_ticks / os.sysconf("SC_CLK_TCK")
+    return total_s
+
+
+def _cpu_clock_of(pid: int) -> int:
+    """What `clock_getcpuclockid` returns on Linux. That clock counts nanoseconds, not ticks."""
+    return (~pid << 3) | 2
 
 
 def resident_mib(node: Node) -> float:

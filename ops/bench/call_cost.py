@@ -17,11 +17,10 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 import numpy as np
-import psutil
 
+from ops.bench.bench_node import cpu_s
 from ops.bench.result import Result
 from ops.bench.sides import MOST_TIME, Side, wait_until_tuned
-from ops.mesh.nodes import processes_below
 
 AGENT: Final = "default"
 AT_ONCE: Final = 16
@@ -80,24 +79,10 @@ def _ratio(sides: Sequence[Side], turn: Turn, number: int) -> float:
     """This checkout's CPU time by the earlier commit's; the side that begins alternates."""
     spent = [0.0, 0.0]
     for at in (0, 1) if number % 2 else (1, 0):
-        before = _server_cpu_s(sides[at])
+        before = cpu_s(sides[at].node)
         client_s = turn(sides[at])
-        spent[at] = client_s + _server_cpu_s(sides[at]) - before
+        spent[at] = client_s + cpu_s(sides[at].node) - before
     return spent[0] / spent[1]
-
-
-def _server_cpu_s(side: Side) -> float:
-    """In nanosecond steps, since a turn lasts only a few ticks of `/proc/PID/stat`."""
-    assert side.node.process is not None
-    total_ns = 0
-    for pid in (side.node.process.pid, *processes_below(side.node.workspace)):
-        try:
-            for thread in psutil.Process(pid).threads():
-                with open(f"/proc/{pid}/task/{thread.id}/schedstat", encoding="ascii") as file:  # noqa: PTH123
-                    total_ns += int(file.read().split()[0])
-        except (psutil.NoSuchProcess, FileNotFoundError):  # a worker of PostgreSQL has ended
-            continue
-    return total_ns / 1e9
 
 
 def _drafts(texts: Iterator[str], count: int) -> list[dict[str, Any]]:

@@ -32,6 +32,7 @@ from ops.tooling.corpus import load_default
 DATA: Final = "DATA"
 """Stands for a folder with a generated data set."""
 SMALLEST: Final = {
+    "breadth": ["--size 100"],
     "chat": ["--size 200 --without minilm"],
     "quality": [
         f"{DATA} --part bundled",
@@ -62,7 +63,6 @@ SMALLEST: Final = {
     ],
     "ask": ["--size 600"],
     "interests": [f"{DATA} --size 2 --without minilm"],
-    "sessions": ["--size 200"],
     "retention": ["--size 2000"],
     "import": ["--size 20000"],
     "past": ["--size 30"],

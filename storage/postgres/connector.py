@@ -285,6 +285,8 @@ def _session_settings(settings: DatabaseSettings) -> dict[str, str]:
             int(settings.idle_in_transaction_timeout * 1000)
         ),
         "client_connection_check_interval": "1000",
+        # The default suits spinning disks, and has small tables scanned once for each joined row.
+        "random_page_cost": "1.1",
         "gin_pending_list_limit": "64kB",  # the minimum, since every word search scans the list
     }
 

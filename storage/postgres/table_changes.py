@@ -1,7 +1,8 @@
 """Which tables this process has written, so that polls can skip their query.
 
 A node is the only writer of its database, so it needs no LISTEN/NOTIFY. The tables are read from
-the text of each statement, which no writer can forget to announce. Only inserts and updates count.
+the text of each statement, which no writer can forget to announce. Only inserts and updates count
+under the name of a table; see `deletions_from`.
 """
 
 from __future__ import annotations
@@ -17,14 +18,20 @@ import trio
 from storage.activity import Activity
 
 _WRITE = re.compile(r"\b(?:INSERT\s+INTO|UPDATE)\s+(?:public\.)?(\w+)")
+_DELETE = re.compile(r"\bDELETE\s+FROM\s+(?:public\.)?(\w+)")
 _STIRRING = frozenset({"memories", "tombstones", "diffs", "outbox", "erasures", "peers"})
 """The tables whose changes make work for periodic tasks, also when no request caused them."""
 
 
+def deletions_from(table: str) -> str:
+    """The name under which the deletions from a table are counted."""
+    return f"{table}:deleted"
+
+
 @lru_cache(maxsize=2_048)
 def written_by(statement: str) -> frozenset[str]:
-    """The tables that a statement inserts into or updates; it may contain other words, too."""
-    return frozenset(_WRITE.findall(statement))
+    """The tables that a statement changes; it may contain other words, too."""
+    return frozenset([*_WRITE.findall(statement), *map(deletions_from, _DELETE.findall(statement))])
 
 
 class TableChanges:

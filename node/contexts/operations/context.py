@@ -360,7 +360,8 @@ async def profile(call: Call, given: ProfileInput) -> UserProfile:
     wanted = ContextRequest(
         "", given.max_tokens, sections, now, filters, is_for_assistant=is_for_assistant
     )
-    background = Background(claims=await read_claims(entries, filters))
+    is_writer = call.services.lifecycle.role is not Role.READER
+    background = Background(known=await read_claims(entries, filters, is_writer=is_writer))
     draft = ContextDraft(entries, wanted, background)
     await fill(draft)
     packing = draft.packing

@@ -21,7 +21,7 @@ from storage.model import AgentProfile, Memory, MemoryId, Scope, ScopeKind
 from storage.rows.mesh import feeds, watched
 from storage.rows.mesh.subscriptions import FIRST_POSITION
 
-PAGE: Final = 16
+PAGE: Final = 128
 """Deliveries that are read per batch."""
 PAGE_BYTES: Final = 1 << 20
 """Bytes of memory content after which a page ends."""

@@ -15,8 +15,10 @@ from collections.abc import Iterable, Mapping
 from typing import Literal, NamedTuple, TypeAlias
 
 import msgspec
+import numpy as np
+from numpy.typing import NDArray
 
-from gossip.cores.affinity import Quantised, affinities
+from gossip.cores.affinity import Quantised, affinities, quantise_stored
 from gossip.cores.interests import Interest
 from gossip.cores.profile import directions_of
 from storage.filters import NO_FILTERS, Filters, passes, visible
@@ -75,6 +77,10 @@ class Listeners:
             if feed not in found or margin > found[feed].margin_ppm:
                 found[feed] = Nearest(source, interest.threshold_ppm, margin)
         return found
+
+    def has_subject_of(self, vector: NDArray[np.float32]) -> bool:
+        """Whether a stored vector matches an interest of any listener."""
+        return any(margin >= 0 for margin in affinities(self._directions, quantise_stored(vector)))
 
 
 def is_rule(memory: Resident) -> bool:

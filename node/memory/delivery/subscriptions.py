@@ -12,9 +12,10 @@ from __future__ import annotations
 
 import hmac
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
+from itertools import batched
 from typing import Final
 
 import msgspec
@@ -33,10 +34,19 @@ from node.memory.delivery.local import LocalDelivery
 from storage.errors import InvalidInput
 from storage.filters import NO_FILTERS, Filters, arguments
 from storage.local_node import LocalNode
-from storage.model import EPOCH, AgentProfile, Hlc, ProjectId, ReadPolicy, Scope, ScopeKind
+from storage.model import (
+    EPOCH,
+    AgentProfile,
+    Hlc,
+    MemoryId,
+    ProjectId,
+    ReadPolicy,
+    Scope,
+    ScopeKind,
+)
 from storage.postgres.pool import Database, Tx
 from storage.rows.deletion import scopes, user_scopes
-from storage.rows.memory import memories
+from storage.rows.memory import memories, memory_lists
 from storage.rows.mesh import subscriptions
 from storage.rows.mesh.feeds import FeedId
 from storage.rows.mesh.subscriptions import WRITE_TIME, Coverage, rights_of
@@ -199,16 +209,37 @@ class Subscriptions:
     async def _catch_up(self, listener: Listener, agent: AgentProfile, since: datetime) -> None:
         """Offer what was stored while the subscription was not active."""
         await self.db.changes.wait_for_writers("memories")  # they have not seen this listener
-        ids = await self.db.read(subscriptions.stored_since, agent, since, self.node.wall())
+        model = self.embedder.model_id
+        stored = await self.db.read(
+            subscriptions.stored_since,
+            listener.feed,
+            agent,
+            listener.filters,
+            since,
+            self.node.wall(),
+        )
+        interests = Listeners([listener])
 
-        async def offer(tx: Tx, page: list[bytes]) -> None:
+        async def on_subjects(tx: Tx, page: Sequence[MemoryId]) -> list[MemoryId]:
+            vectors = await memory_lists.vectors_of(tx, page, model)
+            return [
+                memory_id
+                for memory_id in page
+                if memory_id in vectors
+                and (stored[memory_id] or interests.has_subject_of(vectors[memory_id]))
+            ]
+
+        async def offer(tx: Tx, page: Sequence[MemoryId]) -> None:
             await memories.lock_live(tx, page)  # so that an erasure finds the new rows
-            rows = await memories.with_vectors(tx, page, self.embedder.model_id)
-            by_id = {each.memory.id: each for each in rows}
+            by_id = {each.memory.id: each for each in await memories.with_vectors(tx, page, model)}
             await self.delivery.catch_up(tx, listener, [by_id[one] for one in page if one in by_id])
 
-        for start in range(0, len(ids), PAGE):
-            await self.db.transact(offer, ids[start : start + PAGE])
+        ids = [*stored]
+        if not listener.takes_any_subject:
+            pages = batched(stored, PAGE, strict=False)
+            ids = [one for page in pages for one in await self.db.read_committed(on_subjects, page)]
+        for page in batched(ids, PAGE, strict=False):
+            await self.db.transact(offer, page)
 
     async def update(self, *, at_once: bool = False) -> None:
         """Follow changes of agents, memories and subscriptions; no query while there are none.

@@ -829,9 +829,12 @@ CREATE VIEW public.live_rows AS
            FROM public.tombstones t
           WHERE (((t.memory_id)::bytea = (m.id)::bytea) AND ((t.memory_id)::bytea <= (m.id)::bytea))))) AND (NOT (EXISTS ( SELECT
            FROM public.scopes s
-          WHERE ((s.kind = 'agent'::text) AND ((s.ext_id)::bytea = (m.agent_id)::bytea) AND (s.closed_epoch >= m.agent_epoch))))) AND (NOT (EXISTS ( SELECT
-           FROM public.scopes s
-          WHERE ((s.kind = 'project'::text) AND ((s.ext_id)::bytea = (m.project_id)::bytea) AND (s.closed_epoch >= m.project_epoch))))));
+          WHERE ((s.closed_epoch > 0) AND ((s.ext_id)::bytea = ANY (ARRAY[(m.agent_id)::bytea, (m.project_id)::bytea])) AND (s.closed_epoch >=
+                CASE
+                    WHEN ((s.kind = 'agent'::text) AND ((s.ext_id)::bytea = (m.agent_id)::bytea)) THEN m.agent_epoch
+                    WHEN ((s.kind = 'project'::text) AND ((s.ext_id)::bytea = (m.project_id)::bytea)) THEN m.project_epoch
+                    ELSE NULL::integer
+                END))))));
 
 CREATE FUNCTION public.memory_announced(m public.live_rows, project bytea, now timestamp with time zone) RETURNS boolean
     LANGUAGE sql STABLE
@@ -2959,6 +2962,10 @@ ALTER INDEX public.memories_metadata ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX memories_newest ON public.memories USING btree (created_at DESC, first_hlc DESC);
 
+CREATE INDEX memories_newest_general ON public.memories USING btree (created_at DESC, first_hlc DESC) WHERE public.is_general(user_id);
+
+CREATE INDEX memories_newest_items ON public.memories USING btree (agent_id, public.user_key(user_id), COALESCE(put_hlc, hlc) DESC) WHERE ((source_type = 'store-item'::text) AND (deleted_at IS NULL));
+
 CREATE INDEX memories_pinned ON public.memories USING btree (agent_id, public.user_key(user_id)) WHERE pinned;
 ALTER INDEX public.memories_pinned ALTER COLUMN 2 SET STATISTICS 0;
 
@@ -2990,6 +2997,8 @@ CREATE INDEX memories_stated ON public.memories USING btree (stated_in) WHERE (s
 CREATE INDEX memories_summaries ON public.memories USING btree (kind, agent_id) WHERE (kind <> 'cell'::text);
 
 CREATE INDEX memories_superseded ON public.memories USING btree (superseded_by) WHERE (superseded_by IS NOT NULL);
+
+CREATE INDEX memories_tags ON public.memories USING gin (tags) WITH (fastupdate='on', gin_pending_list_limit='64') WHERE (tags <> '{}'::text[]);
 
 CREATE UNIQUE INDEX memories_text ON public.memories USING btree (content_hash, public.user_key(user_id), COALESCE(scope_label, ''::text), public.metadata_digest(metadata), agent_id, project_id, hash_version, visibility, who, source_type, (
 CASE
@@ -3082,6 +3091,8 @@ CREATE INDEX removal_marks_erasure ON public.removal_marks USING btree (erasure_
 
 CREATE INDEX removal_marks_expiry ON public.removal_marks USING btree (expires_at);
 
+CREATE INDEX scopes_closed ON public.scopes USING btree (ext_id) WHERE ((closed_epoch > 0) AND (ext_id IS NOT NULL));
+
 CREATE INDEX scopes_name ON public.scopes USING btree (name_handle) WHERE (name_handle IS NOT NULL);
 
 CREATE INDEX scopes_user ON public.scopes USING btree (user_digest) WHERE (user_digest IS NOT NULL);
@@ -3098,6 +3109,8 @@ CREATE UNIQUE INDEX sessions_key ON public.sessions USING btree (agent_id, key, 
 
 CREATE INDEX sessions_newest ON public.sessions USING btree (agent_id, COALESCE(user_id, ''::text), active_at);
 ALTER INDEX public.sessions_newest ALTER COLUMN 2 SET STATISTICS 0;
+
+CREATE INDEX sessions_of_agent ON public.sessions USING btree (agent_id, active_at DESC, id);
 
 CREATE INDEX sessions_open ON public.sessions USING btree (active_at) WHERE (ended_at IS NULL);
 

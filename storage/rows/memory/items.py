@@ -37,6 +37,8 @@ ANY: Final = "*"
 """Wildcard for one label in a namespace pattern."""
 _LAST: Final = "\U0010ffff" * (MAX_NAMESPACE + 1)
 """Sorts after all namespaces."""
+FEW: Final = 200
+"""So many items are sorted faster than they are found among the newest ones."""
 WORD_SHARE: Final = 0.5
 """Weight of the words in a score; the rest is the cosine."""
 CODE_SHARE, CODE_BOOST = 0.75, 3.0
@@ -91,6 +93,8 @@ async def search(
         "offset": offset,
     }
     if vector is None:
+        if queries is SQL:
+            given["few"] = FEW
         rows = await tx.fetch(queries.newest, **given)
     else:
         codes = [_is_code(forms[0]) for forms in words]

@@ -37,6 +37,8 @@ LABEL: Final = 200
 """Characters of a memory's label on a map, a plot of memories as points."""
 NEIGHBOUR_BYTES: Final = 16 << 10
 """Bytes of the longest neighbour that is returned as context of a hit; a response has up to 300."""
+FEW: Final = 500
+"""So many memories are sorted faster than they are found among the newest ones."""
 NEWEST: Final = 5_000
 """How many of an agent's newest memories `for_summary` considers."""
 
@@ -131,9 +133,10 @@ async def page(
         **arguments(filters),
         **viewer_arguments(viewer, now, superseded=filters.as_of is not None),
     }
+    among = await _few_looked_up(tx, filters) if filters.sequence is None else None
     # These conditions have indexes of their own, and sorting their few rows can be the best plan.
     indexed = filters.agents, filters.projects, filters.sequence, filters.source_id, filters.pinned
-    in_order = not (any(indexed) or viewer.user_id) and viewer.policy is not ReadPolicy.GROUP
+    in_order = among is None and not any(indexed) and viewer.policy is not ReadPolicy.GROUP
     await tx.execute(SQL.plan_in_index_order if in_order else memories.SQL.plan_for_values)
     if not is_conversation and (ids := await _earlier_order(tx, viewer, now, filters)):
         after_place = -1 if after is None else position_at(after.created_at)
@@ -141,7 +144,7 @@ async def page(
         return [replace(from_row(row), position=row["place"]) for row in rows]
     if filters.sequence is None:
         query = SQL.page
-        bounds = _keyset_arguments("before", after)
+        bounds = _keyset_arguments("before", after) | {"among": among}
     elif is_conversation:
         query = SQL.conversation_page
         bounds = _keyset_arguments("after", after)
@@ -151,6 +154,20 @@ async def page(
         at = bounds.pop("after_at")
         bounds["after_position"] = None if at is None else position_at(at)
     return [from_row(row) for row in await tx.fetch(query, **bounds, **listed)]
+
+
+async def _few_looked_up(tx: Tx, filters: Filters) -> list[MemoryId] | None:
+    """All memories with the tags, scope and metadata values that are asked for; None for many.
+
+    Many are found sooner by reading all memories in their order.
+    """
+    if not (filters.tags or filters.any_tags or filters.is_indexed):
+        return None
+    given = arguments(filters)
+    used = {name: given[name] for name in SQL.looked_up.params if name in given}
+    await tx.execute(SQL.plan_by_lookup)
+    rows = await tx.fetch(SQL.looked_up, limit=FEW + 1, **used)
+    return [row["id"] for row in rows] if len(rows) <= FEW else None
 
 
 async def _earlier_order(tx: Tx, viewer: Viewer, now: datetime, filters: Filters) -> list[MemoryId]:

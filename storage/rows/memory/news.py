@@ -42,18 +42,27 @@ async def lock_or_begin(tx: Tx, feed: FeedId, agent: AgentProfile, now: datetime
     return False
 
 
+async def expired(tx: Tx, since: datetime, now: datetime) -> list[MemoryId]:
+    """The memories that have expired since a time, which no commit has announced yet."""
+    return [row["id"] for row in await tx.fetch(SQL.expired, since=since, now=now)]
+
+
 async def differences(
-    tx: Tx, position: Position, filters: Filters, now: datetime
+    tx: Tx,
+    position: Position,
+    filters: Filters,
+    now: datetime,
+    among: Sequence[MemoryId] | None = None,
 ) -> tuple[list[Fresh], dict[MemoryId, bool]]:
     """What passes the filters and is new or changed, in the order of arrival, and what is gone.
 
     The latter are all known memories that are no longer current, each with whether it may have
-    passed the filters.
+    passed the filters. `among` restricts the comparison to these memories.
     """
-    fields = {"feed": position.feed, **arguments(filters)}
+    fields = {"feed": position.feed, "among": among, **arguments(filters)}
     current = memories.viewer_arguments(position.viewer, now, False)
     with_superseded = memories.viewer_arguments(position.viewer, now, True)
-    await tx.execute(SQL.plan_for_all_rows)
+    await tx.execute(SQL.plan_for_all_rows if among is None else memories.SQL.plan_for_values)
     gone = await tx.fetch(SQL.gone, **fields, **with_superseded)
     fresh = await tx.fetch(SQL.fresh, **fields, **current, key=position.key)
     await tx.execute(SQL.plan_as_usual)

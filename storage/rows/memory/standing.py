@@ -11,11 +11,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage import filters
-from storage.model import Hlc, Memory, MemoryId, Viewer
+from storage.model import Hlc, MemoryId, Viewer
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.knowledge import graphs
-from storage.rows.memory.memories import from_row, viewer_arguments
+from storage.rows.memory.memories import viewer_arguments
 from storage.text.calendar_dates import CalendarDate
 from storage.text.cues import Weight
 from storage.text.standing import HALF_EXCHANGE
@@ -38,7 +38,7 @@ MOST_BYTES: Final = 2 << 20
 class Claim(msgspec.Struct, frozen=True):
     """A current claim."""
 
-    memory: Memory
+    id: MemoryId
     path: str
     is_constraint: bool
     source: MemoryId | None
@@ -117,7 +117,7 @@ async def claims(
     arguments = graphs.viewer_arguments(viewer) | {"names": names, "limit": MOST, "as_of": as_of}
     return [
         Claim(
-            from_row(row),
+            row["id"],
             row["path"],
             row["is_constraint"],
             bytes.fromhex(row["source"]) if row["source"] else None,

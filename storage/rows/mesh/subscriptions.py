@@ -7,10 +7,13 @@ from collections.abc import Collection
 from datetime import datetime, timedelta
 from typing import Final, NamedTuple
 
+from storage.filters import Filters, arguments
 from storage.identity import clock
 from storage.model import EPOCH, AgentProfile, Hlc, MemoryId, Viewer, to_ms
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.rows.memory import memories
+from storage.rows.mesh import feeds
 from storage.rows.mesh.feeds import FeedId
 from storage.users import UserId
 
@@ -111,9 +114,14 @@ async def existing(tx: Tx, feeds: Collection[FeedId]) -> set[FeedId]:
 
 
 async def stored_since(
-    tx: Tx, agent: AgentProfile, since: datetime, now: datetime
-) -> list[MemoryId]:
-    """The memories of an agent's colleagues that were stored or changed since a time, in order."""
+    tx: Tx, feed: FeedId, agent: AgentProfile, filters: Filters, since: datetime, now: datetime
+) -> dict[MemoryId, bool]:
+    """The colleagues' memories since a time that a subscription may want, in their order.
+
+    Each has whether it may be wanted even if it is on none of the subscription's subjects.
+    """
+    head = await feeds.head(tx, feed, 0, FIRST_POSITION)
+    await tx.execute(memories.SQL.plan_for_values)
     rows = await tx.fetch(
         SQL.stored_since,
         agent_id=agent.id,
@@ -121,8 +129,10 @@ async def stored_since(
         user_id=agent.user_id,
         since=since,
         now=now,
+        has_heard=head is not None and head.delivered > FIRST_POSITION,
+        **arguments(filters),
     )
-    return [row["id"] for row in rows]
+    return {row["id"]: row["needs_no_subject"] for row in rows}
 
 
 async def drop_unused(tx: Tx, before: datetime) -> None:

@@ -1,10 +1,11 @@
 -- What claims say about the texts that they come from: when those were said, and what of them has ended.
+-- Sub-selects hide the sizes of arrays, so that PostgreSQL keeps one plan. Planning takes many times as long as running.
 
 -- name: versions
 -- The given live memories and all that have superseded them in turn. For one that was derived from texts, `said_at` is the
 -- time of the text that it quotes, or of the last one that it summarises.
 WITH RECURSIVE chain AS (
-    SELECT id::bytea, superseded_by::bytea FROM memories WHERE id = ANY (:ids::bytea[])
+    SELECT id::bytea, superseded_by::bytea FROM memories WHERE id = ANY ((SELECT :ids::bytea[])::bytea[])
     UNION
     SELECT m.id::bytea, m.superseded_by::bytea FROM chain c JOIN memories m ON m.id = c.superseded_by
 )
@@ -35,15 +36,15 @@ WHERE m.id = ANY (:ids::bytea[]) AND m.stated_in IS NULL AND a.id = m.id;
 -- It may also repeat those of the turns that it follows, and of the texts that it was derived from.
 -- The claims of another node are in no graph here, and name their text themselves.
 WITH texts AS (
-    SELECT id AS memory_id, id AS source_id FROM unnest(:ids::bytea[]) AS id
+    SELECT id AS memory_id, id AS source_id FROM unnest((SELECT :ids::bytea[])) AS id
     UNION ALL
     SELECT r.id, p.id FROM memories r CROSS JOIN LATERAL (
         SELECT p.id FROM memories p
         WHERE p.sequence = r.sequence AND user_key(p.user_id) = user_key(r.user_id) AND p.agent_id = r.agent_id
           AND p.position BETWEEN r.position - :turns_before::integer AND r.position - 1 OFFSET 0) p
-    WHERE r.id = ANY (:replies::bytea[])
+    WHERE r.id = ANY ((SELECT :replies::bytea[])::bytea[])
     UNION ALL
-    SELECT memory_id, source_id FROM derived_memories WHERE memory_id = ANY (:paraphrases::bytea[])
+    SELECT memory_id, source_id FROM derived_memories WHERE memory_id = ANY ((SELECT :paraphrases::bytea[])::bytea[])
 ), stated AS (
     SELECT t.memory_id::bytea, t.source_id::bytea, a.id::bytea AS claim_id, a.claim_key, a.aspect_id,
            bool_or(m.superseded_by IS NOT NULL OR a.holds_until IS NOT NULL) OVER (PARTITION BY t.source_id) AS has_ended_one

@@ -42,20 +42,27 @@ LIMIT :limit;
 
 -- name: newest
 -- The items in a namespace and below that meet the conditions, last put first. The order is by
--- hybrid logical clock, so it holds when the wall clock is set back.
-WITH found AS MATERIALIZED (
-    SELECT m.id, coalesce((SELECT r.put_hlc FROM memories r WHERE r.id = m.id AND r.put_hlc IS NOT NULL), m.hlc) AS hlc
-    FROM items m
-    WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
-      AND m.project_id IS NOT DISTINCT FROM :project_id
-      AND m.scope_label COLLATE "C" BETWEEN :first AND :last AND starts_with(m.scope_label || '.', :prefix)
-      AND (m.expires_at IS NULL OR m.expires_at > :now)
-      AND {is_value} AND {item_conditions}
-    ORDER BY 2 DESC
-    LIMIT :limit OFFSET :offset
+-- hybrid logical clock, so it holds when the wall clock is set back. A few items are sorted, and many
+-- are read in the order of an index, until the page is full.
+WITH few AS MATERIALIZED (
+    SELECT m.id, coalesce(m.put_hlc, m.hlc) AS put FROM memories m
+    WHERE {is_own_item} AND m.content_hash IS NOT NULL AND m.scope_label COLLATE "C" BETWEEN :first AND :last
+    ORDER BY m.scope_label COLLATE "C" LIMIT :few::integer + 1
+), ordered AS (
+    (SELECT id, put FROM few WHERE (SELECT count(*) FROM few) <= :few ORDER BY put DESC OFFSET 0)
+    UNION ALL
+    (SELECT m.id, coalesce(m.put_hlc, m.hlc) FROM memories m
+     WHERE (SELECT count(*) FROM few) > :few AND {is_own_item} AND starts_with(m.scope_label || '.', :prefix)
+     ORDER BY 2 DESC OFFSET 0)
 )
-SELECT m.*, NULL::float8 AS score FROM found f JOIN memory_rows m ON m.id = f.id
-ORDER BY f.hlc DESC;
+SELECT m.*, NULL::float8 AS score FROM ordered o CROSS JOIN LATERAL (
+    SELECT * FROM items m
+    WHERE m.id = o.id AND m.project_id IS NOT DISTINCT FROM :project_id AND starts_with(m.scope_label || '.', :prefix)
+      AND (m.expires_at IS NULL OR m.expires_at > :now) AND {is_value} AND {item_conditions}
+    OFFSET 0
+) m
+ORDER BY o.put DESC
+LIMIT :limit OFFSET :offset;
 
 -- name: nearest
 -- As `newest`, by cosine to a vector and by words; items without a vector are left out.
@@ -71,29 +78,23 @@ WITH candidates AS MATERIALIZED (
 
 -- name: namespaces
 -- The distinct namespaces with items, cut to `depth` labels, in the order of their labels. A skip
--- scan of the index avoids reading all items of a namespace.
+-- scan of the index avoids reading all items of a namespace, and only those up to the page are looked into.
 WITH RECURSIVE stored AS (
-    SELECT min(m.scope_label COLLATE "C") AS name FROM memories m
-    WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
-      AND m.source_type = 'store-item' AND m.deleted_at IS NULL AND m.content_hash IS NOT NULL
+    SELECT min(m.scope_label COLLATE "C") AS name FROM memories m WHERE {is_own_item} AND m.content_hash IS NOT NULL
     UNION ALL
     SELECT (SELECT min(m.scope_label COLLATE "C") FROM memories m
-            WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
-              AND m.source_type = 'store-item' AND m.deleted_at IS NULL AND m.content_hash IS NOT NULL
-              AND m.scope_label COLLATE "C" > s.name)
+            WHERE {is_own_item} AND m.content_hash IS NOT NULL AND m.scope_label COLLATE "C" > s.name)
     FROM stored s WHERE s.name IS NOT NULL
 )
-SELECT DISTINCT (string_to_array(s.name, '.'))[1 : :depth] COLLATE "C" AS labels
-FROM stored s CROSS JOIN LATERAL (
-    SELECT FROM memories m
-    WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
-      AND m.source_type = 'store-item' AND m.deleted_at IS NULL AND m.content_hash IS NOT NULL
-      AND m.scope_label COLLATE "C" = s.name AND m.visibility <> 'archived' AND m.superseded_by IS NULL
-      AND m.project_id IS NOT DISTINCT FROM :project_id AND (m.expires_at IS NULL OR m.expires_at > :now)
-      AND {is_value} AND (SELECT true FROM live_rows r WHERE r.id = m.id)
-    LIMIT 1
-) live
-WHERE s.name ~ ALL (:patterns::text[])
+SELECT labels FROM (
+    SELECT (string_to_array(name, '.'))[1 : :depth] COLLATE "C" AS labels, array_agg(name) AS names FROM stored
+    WHERE name IS NOT NULL AND name ~ ALL (:patterns::text[]) GROUP BY 1 ORDER BY 1 OFFSET 0
+) cut
+WHERE EXISTS (
+    SELECT FROM items m
+    WHERE {is_own_item} AND m.scope_label COLLATE "C" = ANY (cut.names) AND m.project_id IS NOT DISTINCT FROM :project_id
+      AND (m.expires_at IS NULL OR m.expires_at > :now) AND {is_value}
+    OFFSET 0)
 ORDER BY labels
 LIMIT :limit OFFSET :offset;
 

@@ -14,16 +14,25 @@ WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
 -- an agent's rows expect a single row, and the planner would read and sort all for each page.
 SELECT set_config('plan_cache_mode', 'force_custom_plan', true), set_config('enable_sort', 'off', true);
 
+-- name: plan_by_lookup
+-- The columns of tags and metadata have no statistics, which would hold users' data.
+SELECT set_config('plan_cache_mode', 'force_custom_plan', true), set_config('enable_seqscan', 'off', true);
+
+-- name: looked_up
+-- Some memories of any owner and in any state, by the index of a filter.
+SELECT m.id FROM memories m WHERE {looked_up} LIMIT :limit;
+
 -- name: page
--- Visible memories before a (created_at, first_hlc, id) cursor, newest first.
-SELECT m.* FROM live_rows m
-WHERE memory_visible(m, :viewer, :policy, :group, :projects, :project, :confined, :user_id, :general,
-                     :all_users, :now, :with_superseded)
-  AND m.kind = 'cell'
-  AND {filters}
-  AND {has_words}
-  AND (:before_at::timestamptz IS NULL
-       OR (m.created_at, m.first_hlc, m.id) < (:before_at::timestamptz, :before_hlc::bigint, :before_id::bytea))
+-- Visible memories before a (created_at, first_hlc, id) cursor, newest first. The general ones and those of users are read
+-- apart, so that neither kind has to be passed over to find the other.
+SELECT * FROM (
+    (SELECT m.* FROM live_rows m WHERE is_general(m.user_id) AND :general AND {is_on_page}
+     ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC LIMIT :limit::bigint + :offset::bigint)
+    UNION ALL
+    (SELECT m.* FROM live_rows m
+     WHERE m.user_id IS NOT NULL AND (:all_users OR m.user_id = :user_id::text) AND {is_on_page}
+     ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC LIMIT :limit::bigint + :offset::bigint)
+) m
 ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC
 LIMIT :limit OFFSET :offset;
 
@@ -161,7 +170,7 @@ WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
 
 -- name: vectors_of
 -- Vectors of memories.
-SELECT memory_id, vector FROM embeddings WHERE memory_id = ANY (:ids::bytea[]) AND model = :model;
+SELECT memory_id, vector FROM embeddings WHERE memory_id = ANY ((SELECT :ids::bytea[])::bytea[]) AND model = :model;
 
 -- name: map_labels
 -- The labels on a map of those of the given memories that the viewer may see.

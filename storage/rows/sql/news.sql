@@ -19,11 +19,15 @@ SELECT set_config('plan_cache_mode', 'force_custom_plan', true), set_config('ena
 -- Undo `plan_for_all_rows`.
 SELECT set_config('enable_nestloop', 'on', true);
 
+-- name: expired
+-- The memories that have expired between two times, and are not deleted yet.
+SELECT id FROM memories WHERE expires_at BETWEEN :since AND :now AND deleted_at IS NULL;
+
 -- name: fresh
 -- The listed memories that the agent does not know as they are now, in the order of their arrival.
 SELECT m.id, m.hlc AS version, {news_digest} AS digest, w.memory_id IS NOT NULL AS is_known
 FROM live_rows m LEFT JOIN watched_memories w ON w.subscription = :feed AND w.memory_id = m.id
-WHERE {is_listed}
+WHERE {is_listed} AND (:among::bytea[] IS NULL OR m.id = ANY (:among))
   AND CASE WHEN w.version = m.hlc THEN false ELSE w.digest IS DISTINCT FROM {news_digest} END
 ORDER BY m.updated_at, m.hlc, m.id;
 
@@ -33,6 +37,7 @@ ORDER BY m.updated_at, m.hlc, m.id;
 SELECT w.memory_id, m.id IS NULL OR {filters} AS is_wanted
 FROM watched_memories w LEFT JOIN live_rows m ON m.id = w.memory_id AND {is_readable}
 WHERE w.subscription = :feed AND (m.id IS NULL OR m.superseded_by IS NOT NULL)
+  AND (:among::bytea[] IS NULL OR w.memory_id = ANY (:among))
 ORDER BY w.number;
 
 -- name: tell

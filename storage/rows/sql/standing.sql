@@ -133,7 +133,7 @@ WITH readable AS MATERIALIZED (
          ORDER BY mentions DESC, id LIMIT :limit)
     ) found GROUP BY id, name
 )
-SELECT m.*, c.path, c.is_constraint, c.is_about_user, c.holds_until,
+SELECT c.id, c.path, c.is_constraint, c.is_about_user, c.holds_until,
        (SELECT encode(d.source_id, 'hex') FROM derived_memories d WHERE d.memory_id = c.id
         ORDER BY d.is_quoted DESC, EXISTS (SELECT FROM entity_attributes lender WHERE lender.id = d.source_id),
                  d.source_id LIMIT 1) AS source
@@ -146,5 +146,5 @@ FROM (
     WHERE c.graph_id = ANY (ARRAY(SELECT graph_id FROM readable WHERE user_id IS NOT DISTINCT FROM :user_id::text))
        OR is_global_text(c.id)
     ORDER BY place LIMIT :limit
-) c CROSS JOIN LATERAL (SELECT * FROM live_rows WHERE id = c.id OFFSET 0) m
+) c
 ORDER BY c.place;

@@ -37,10 +37,14 @@ WHERE id IN (SELECT id FROM subscriptions WHERE id = ANY (:ids::bytea[]) FOR NO 
 SELECT id FROM subscriptions WHERE id = ANY (:ids::bytea[]);
 
 -- name: stored_since
--- The memories of colleagues that this node has stored or changed since a time, in that order.
-SELECT m.id FROM live_rows m
+-- The memories of colleagues that this node has stored or changed since a time, in that order, if they pass the filters.
+-- A feed that `has_heard` anything also gets the edits and corrections of that.
+-- Neither these nor pinned rules need be on its subjects.
+SELECT id, may_follow OR pinned AS needs_no_subject FROM (
+    SELECT m.*, :has_heard::boolean AND (m.corrects IS NOT NULL OR m.hlc <> m.first_hlc) AS may_follow FROM live_rows m
+) m
 WHERE {readable_by_colleagues} AND m.updated_at >= :since AND m.agent_id <> :agent_id
-  AND (m.user_id IS NULL OR m.user_id = :user_id)
+  AND (m.user_id IS NULL OR m.user_id = :user_id) AND (m.may_follow OR {filters})
 ORDER BY m.updated_at, m.hlc;
 
 -- name: drop_unused

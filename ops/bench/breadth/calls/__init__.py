@@ -1,0 +1,1 @@
+"""The calls that `bench breadth` times, by subject."""

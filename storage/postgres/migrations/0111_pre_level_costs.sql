@@ -1,0 +1,30 @@
+-- Nearly all scopes have never been closed, so a row's check finds nothing in this index.
+CREATE INDEX scopes_closed ON scopes (ext_id) WHERE closed_epoch > 0 AND ext_id IS NOT NULL;
+
+CREATE OR REPLACE VIEW live_rows AS
+SELECT m.id, m.kind, m.agent_id, m.project_id, m.scope_label, coalesce(m.original, m.content) AS content,
+       m.normalized_content, m.content_hash, m.hash_version, m.type, m.tags, m.who, m.importance, m.pinned, m.visibility,
+       m.source_type, m.source_id, m.idempotency_key, m.seen_count, m.superseded_by, m.expires_at, m.deleted_at, m.announced_at,
+       coalesce(a.n, 0) AS access_count,
+       m.created_at, m.updated_at, m.updated_by, m.origin_node, m.agent_epoch, m.project_epoch, m.hlc, m.first_hlc,
+       CASE WHEN m.original IS NOT NULL THEN m.content END AS storage_form, m.metadata, m.sequence, m.position,
+       m.superseded_at, m.dated, m.restated_at, m.user_id, m.corrects, m.corrected,
+       m.held_from, m.stated_in, m.stated_as
+FROM memories m LEFT JOIN memory_accesses a ON a.memory_id = m.id
+WHERE m.deleted_at IS NULL
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.memory_id <= m.id)
+  AND NOT EXISTS (
+      SELECT FROM scopes s
+      WHERE s.closed_epoch > 0 AND s.ext_id = ANY (ARRAY[m.agent_id::bytea, m.project_id::bytea])
+        AND s.closed_epoch >= CASE WHEN s.kind = 'agent' AND s.ext_id = m.agent_id THEN m.agent_epoch
+                                   WHEN s.kind = 'project' AND s.ext_id = m.project_id THEN m.project_epoch END);
+
+CREATE INDEX memories_tags ON memories USING gin (tags) WITH (fastupdate = on, gin_pending_list_limit = 64)
+WHERE tags <> '{}';
+
+CREATE INDEX memories_newest_general ON memories (created_at DESC, first_hlc DESC) WHERE is_general(user_id);
+
+CREATE INDEX memories_newest_items ON memories (agent_id, user_key(user_id), coalesce(put_hlc, hlc) DESC)
+WHERE source_type = 'store-item' AND deleted_at IS NULL;
+
+CREATE INDEX sessions_of_agent ON sessions (agent_id, active_at DESC, id);

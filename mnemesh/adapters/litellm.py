@@ -110,9 +110,11 @@ class MnemeshCallback(CustomLogger):
         conversation_id = _conversation_id(data)
         previous_id = (received.get("body") or data).get("previous_response_id")  # not decrypted
         earlier = self._chains.get(user_id, conversation_id or previous_id or "") or ()
+        now = datetime.now(UTC)
         return Exchange(
             user_id=user_id,
-            session=str(chat_id or f"chats of {datetime.now(UTC).date()}"),
+            session=str(chat_id or f"chats of {now.date()}"),
+            began_at=now,
             call_type=call_type,
             has_memory=not is_left_out(headers),
             is_stored=data.get("no-log") is not True or litellm.global_disable_no_log_param,
@@ -235,11 +237,13 @@ class MnemeshCallback(CustomLogger):
         if answer.state == "final" and answer.text.strip():
             turns.append(turn_of("assistant", _masked_again(answer.text, data)))
         if answer.state == "queued" and name:
-            self._queued[name] = Queued(exchange.user_id, exchange.session, exchange.chain)
+            self._queued[name] = Queued(
+                exchange.user_id, exchange.session, exchange.began_at, exchange.chain
+            )
             # The current context would keep LiteLLM's variables for the request alive.
             loop = asyncio.get_running_loop()
             loop.call_later(QUEUED_S, self._queued.pop, name, None, context=Context())
-        self._store(exchange.user_id, exchange.session, turns, exchange.chain)
+        self._store(exchange, turns)
 
     def _finish_queued(self, data: dict[str, Any], response: Any) -> None:
         """Store the answer of a background response, when its caller fetches it."""
@@ -249,17 +253,18 @@ class MnemeshCallback(CustomLogger):
         queued = self._queued.pop(name)
         self._chains.put(queued.user_id, id_of(response) or name, queued.chain)
         if answer.state == "final" and answer.text.strip():
-            turns = [turn_of("assistant", answer.text)]
-            self._store(queued.user_id, queued.session, turns, queued.chain)
+            self._store(queued, [turn_of("assistant", answer.text)])
 
-    def _store(self, user_id: str, session: str, turns: list[dict[str, str]], chain: Chain) -> None:
+    def _store(self, request: Exchange | Queued, turns: list[dict[str, str]]) -> None:
         """Store turns in the background, so that the caller does not wait for the node."""
+        chain = request.chain
 
         def note_ids(done: Future[list[str]]) -> None:
             chain[-1].extend(done.result())
 
         if turns:
-            storing = in_thread(partial(self._memory.store, user_id, session, turns))
+            arguments = (request.user_id, request.session, turns, request.began_at)
+            storing = in_thread(partial(self._memory.store, *arguments))
             storing.add_done_callback(note_ids)
 
     def _note_chain(self, exchange: Exchange, response: Any) -> None:

@@ -119,10 +119,18 @@ def exchange_fields(
 
 
 def new_write(
-    owner: Owner, operation: Operation, fields: dict[str, Any], project: str | None = None
+    owner: Owner,
+    operation: Operation,
+    fields: dict[str, Any],
+    project: str | None = None,
+    began_at: datetime | None = None,
 ) -> Write:
-    """A write that is made now. Inside `without_user`, one that has no user is general."""
-    fields = {**fields, "captured_at": datetime.now(UTC).isoformat(timespec="milliseconds")}
+    """A write that loses against any removal after `began_at`, which is now by default.
+
+    Inside `without_user`, a write that has no user is general.
+    """
+    captured_at = began_at or datetime.now(UTC)
+    fields = {**fields, "captured_at": captured_at.isoformat(timespec="milliseconds")}
     if operation == "append_turns" and not fields.get("by_time"):
         fields["idempotency_key"] = uuid4().hex
     if fields.get("only_new"):

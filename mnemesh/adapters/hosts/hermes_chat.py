@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from functools import cache
 from typing import Any, Final, NamedTuple
 
@@ -75,6 +76,7 @@ class _Turn(msgspec.Struct):
     arrival: Arrival | None = None
     words: str = ""
     has_forgotten: bool = False
+    began_at: datetime = msgspec.field(default_factory=lambda: datetime.now(UTC))
 
     def drop_text(self) -> None:
         self.message = self.words = ""
@@ -119,16 +121,20 @@ class Chat:
     def finish_turn(self, session: str, message: str, answer: str) -> None:
         """Store an exchange, after the messages whose turns a later message has interrupted."""
         turns = self._take_turns_up_to(message)
-        words = self._words_in(message, turns[-1].arrival if turns else None)
-        said = [*filter(None, dict.fromkeys([*(turn.words for turn in turns), words]))]
+        last = turns[-1] if turns else _Turn(message)
+        words = self._words_in(message, last.arrival)
+        said = {turn.words: turn.began_at for turn in turns if turn.words and turn.words != words}
+        if words:
+            said[words] = last.began_at
         for turn in turns:
             turn.drop_text()
         if not said or any(turn.has_forgotten for turn in turns) or any(map(asks_to_forget, said)):
             return
-        messages = [turn_of("user", each, self._sender.speaker) for each in said]
-        if words and (spoken := spoken_answer(answer)):
-            messages.append(turn_of("assistant", spoken))
-        self._memory.store(self._sender.user_id, session, messages)
+        for text, began_at in said.items():
+            messages = [turn_of("user", text, self._sender.speaker)]
+            if text == words and (spoken := spoken_answer(answer)):
+                messages.append(turn_of("assistant", spoken))
+            self._memory.store(self._sender.user_id, session, messages, began_at)
 
     def end_conversation(self) -> None:
         """Drop the messages that got no answer.

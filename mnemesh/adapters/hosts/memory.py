@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
@@ -107,11 +108,21 @@ class HostMemory:
             warn(f"a prompt got no context ({error})")
             return PromptContext()
 
-    def store(self, user_id: str, session: str, turns: Sequence[dict[str, str]]) -> list[str]:
-        """Add turns to a session. Returns their ids, or none if they wait in the spool."""
+    def store(
+        self,
+        user_id: str,
+        session: str,
+        turns: Sequence[dict[str, str]],
+        began_at: datetime | None = None,
+    ) -> list[str]:
+        """Add turns to a session. Returns their ids, or none if they wait in the spool.
+
+        `began_at` is when the person's message arrived. The node refuses the turns if she has been
+        erased since, as while the model was answering.
+        """
         fields = exchange_fields(session_key(session), turns, self.visibility)
         owner = Owner(self._agent_name, user_id)
-        write = new_write(owner, "append_turns", fields, self._project_name)
+        write = new_write(owner, "append_turns", fields, self._project_name, began_at)
         send = partial(self._run, user_id, lambda user: write.call_on(user)().ids)
         try:
             return self._guard.store(write, send, "an exchange") or []

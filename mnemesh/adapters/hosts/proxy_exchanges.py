@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from datetime import datetime
 from hashlib import sha256
 from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
@@ -27,6 +28,7 @@ class Exchange:
 
     user_id: str
     session: str
+    began_at: datetime
     call_type: str
     has_memory: bool
     """Whether it is a person's private chat."""
@@ -48,6 +50,7 @@ class Queued(NamedTuple):
 
     user_id: str
     session: str
+    began_at: datetime
     chain: Chain
 
 

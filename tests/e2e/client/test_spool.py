@@ -17,6 +17,7 @@ from msgspec import structs
 from mnemesh import AsyncClient, BlockingClient, Refused, SpoolFull
 from mnemesh.adapters import spool
 from mnemesh.adapters.common import turn_of
+from mnemesh.adapters.hosts.hermes_chat import Chat, Sender
 from mnemesh.adapters.hosts.memory import HostMemory
 from mnemesh.adapters.hosts.settings import Settings
 from mnemesh.adapters.hosts.tool_calls import ToolCalls
@@ -175,6 +176,25 @@ def test_a_write_of_a_cancelled_task_is_kept(workspace):
 
     asyncio.run(cancel_a_write())
     assert len(files(workspace)) == 1
+
+
+def test_an_erasure_wins_over_an_answer_that_was_under_way(workspace):
+    memory = host(workspace)
+    chat = Chat(memory, Sender("ann"), may_share=False)
+    with started(workspace), BlockingClient(workspace, agent="desk") as desk:
+        say(memory, "ann", "I like tea.")
+        chat.begin_turn("I live at 9 Kiln Row.")
+        desk.erase_user("ann")
+        chat.finish_turn("chat", "I live at 9 Kiln Row.", "Kiln Row is quiet.")
+        assert turns(desk, "ann") == []
+
+        chat.begin_turn("I keep bees.")  # which a message after the erasure interrupts
+        desk.erase_user("ann")
+        chat.begin_turn("I am back.")
+        chat.finish_turn("chat", "I am back.", "Welcome.")
+        assert turns(desk, "ann") == ["I am back.", "Welcome."]
+        assert files(workspace) == []
+    memory.close()
 
 
 def test_a_reply_that_repeats_an_earlier_password_waits_without_it(workspace):

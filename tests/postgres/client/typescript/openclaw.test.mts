@@ -94,6 +94,19 @@ test("a message that OpenClaw notes as forwarded is not stored, unlike a comment
   assert.deepEqual(await stored(), ["telegram:1 Is it true?"]);
 });
 
+test("an exchange has the time of its message, so that an erasure during the answer wins", async (t) => {
+  const { hooks } = gateway("slow-claw");
+  const details = { runId: "slow", agentId: "main", sessionId: "s", trigger: "user", ...ANN };
+  t.mock.timers.enable({ apis: ["Date"], now: new Date("2001-06-01") });
+  const begun = hooks.before_prompt_build({ prompt: "I am ill", messages: [] }, details);
+  t.mock.timers.reset();
+  await begun;
+  await hooks.agent_end({ success: true, messages: [{ role: "user", content: "I am ill" }] }, details);
+  const agent = await (await new Mnemesh().project("slow-claw")).agent("slow-claw-main");
+  const { memories } = await agent.api.list({ all_users: true, until: new Date("2010-01-01") });
+  assert.equal(memories.length, 1);
+});
+
 test("the transcript lacks only the thinking that Claude has bound to a context", async () => {
   const { say, hooks } = gateway("thinker");
   const text = { type: "text", text: "Sorbet." };

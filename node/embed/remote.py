@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from enum import Enum
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import httpx
 import numpy as np
@@ -48,6 +48,10 @@ SHORTEST_IF_TOO_LONG: Final = 32
 """Characters down to which a text is shortened while the server says that it is too long."""
 SHORTEST: Final = 512
 """Characters down to which a text is shortened while the server gives no such reason."""
+ALWAYS_READ_BYTES: Final = 256
+"""No server cuts off a text of this size."""
+LEAST_CONTEXT_TOKENS: Final = 64
+"""A count that stays below this is a placeholder, and not the length of a model's context."""
 PROBE: Final = "memory"
 """A text that any working server takes."""
 _RETRY_STATUSES = frozenset({408, 425, 429, 500, 502, 503, 504})
@@ -66,6 +70,12 @@ _BYTES_PER_NUMBER = 32  # response size allowed per vector component
 _BYTES_PER_ANSWER = 1 << 16  # response size allowed in addition to the vectors
 
 
+class _Answer(NamedTuple):
+    vectors: Vectors
+    tokens: int
+    """How many the server has read, or 0 if it does not say."""
+
+
 class RemoteEmbedder:
     """Requests vectors in batches, which concurrent callers share.
 
@@ -73,6 +83,10 @@ class RemoteEmbedder:
     are known here. So a refused batch is halved. A refused text is sampled at half its length, but
     only if its length is the cause: the server says so, or also refuses as long a repetition of a
     sample that it takes. A rate limit never shortens a text.
+
+    Other servers, such as Ollama, embed only the beginning of a long text, and do not say so. A
+    text was cut off if a further word does not raise the server's count of tokens. It then gets the
+    mean of the vectors of its halves. Only texts longer than any that was read whole are checked.
 
     Some servers answer 500 to certain texts every time, and also when they are broken. A probe with
     one harmless word tells the two apart: if it fails too, that is an outage.
@@ -94,9 +108,11 @@ class RemoteEmbedder:
         self._url = url
         self._model = model
         self._batch_size = batch_size
-        self._queue = RunQueue(self._embed_batch, self._may_share, MAX_REQUESTS)
+        self._queue = RunQueue(self._embed_whole_texts, self._may_share, MAX_REQUESTS)
         self._has_answered = False
         self._takes_dimensions = True
+        self._counts_tokens = False
+        self._longest_read_bytes = ALWAYS_READ_BYTES
         self.dimension = dimension
         self.model_id = make_model_id(model, dimension, "remote")
 
@@ -119,6 +135,35 @@ class RemoteEmbedder:
     def _may_share(self, texts: list[str]) -> bool:
         return len(texts) <= self._batch_size and sum(map(len, texts)) <= SHARED_CHARACTERS
 
+    async def _embed_whole_texts(self, batch: list[str]) -> list[Vectors | str]:
+        """Like `_embed_batch`, but a text that the server has cut off is embedded in halves."""
+        results = await self._embed_batch(batch)
+        for at in sorted(range(len(batch)), key=lambda at: -len(batch[at])):
+            if isinstance(results[at], str) or not await self._is_cut_off(batch[at]):
+                continue
+            text = batch[at].strip()
+            middle = len(text) // 2
+            first, second = await self._embed_whole_texts([text[:middle], text[middle:]])
+            if not isinstance(first, str) and not isinstance(second, str):
+                results[at] = (first + second) / np.linalg.norm(first + second)
+        return results
+
+    async def _is_cut_off(self, text: str) -> bool:
+        size = len(text.strip().encode())
+        if not self._counts_tokens or size <= self._longest_read_bytes:
+            return False
+        try:
+            alone = await self._request([text], self._takes_dimensions, retries_500=False)
+            longer = await self._request(
+                [f"{text} {PROBE}"], self._takes_dimensions, retries_500=False
+            )
+        except _Refused:  # a server that refuses long texts does not cut them off
+            return False
+        if alone.tokens == longer.tokens and alone.tokens >= LEAST_CONTEXT_TOKENS:
+            return True
+        self._longest_read_bytes = max(self._longest_read_bytes, size)
+        return False
+
     async def _embed_batch(self, batch: list[str], is_part: bool = False) -> list[Vectors | str]:
         """For each text its vector, or why the server refuses it.
 
@@ -126,7 +171,8 @@ class RemoteEmbedder:
         """
         with_dimensions = self._takes_dimensions
         try:
-            return list(await self._request(batch, with_dimensions, retries_500=not is_part))
+            answer = await self._request(batch, with_dimensions, retries_500=not is_part)
+            return list(answer.vectors)
         except _Refused as error:
             refusal = error
         half = len(batch) // 2
@@ -171,10 +217,10 @@ class RemoteEmbedder:
         """The vector of a text on which the server has failed; None if it keeps failing."""
         for _ in range(attempts):
             try:
-                vectors = await self._request([text], self._takes_dimensions, retries_500=False)
+                answer = await self._request([text], self._takes_dimensions, retries_500=False)
             except _Refused:
                 continue
-            return vectors.reshape(self.dimension)
+            return answer.vectors.reshape(self.dimension)
         return None
 
     async def _probe(self) -> None:
@@ -205,7 +251,7 @@ class RemoteEmbedder:
 
     async def _request(
         self, batch: list[str], with_dimensions: bool, *, retries_500: bool
-    ) -> Vectors:
+    ) -> _Answer:
         body: dict[str, Any] = {"model": self._model, "input": batch, "encoding_format": "float"}
         if with_dimensions:
             body["dimensions"] = self.dimension
@@ -228,9 +274,10 @@ class RemoteEmbedder:
             if failure.status == 429 and len(batch) > 1:  # it may exceed a whole minute's quota
                 raise _Refused(429, _Cause.RATE_LIMIT) from failure
             raise EmbeddingUnavailable(f"the embedding server {failure.why}") from failure
-        vectors = self._vectors(answer, len(batch))
+        parsed = self._parse(answer, len(batch))
         self._has_answered = True
-        return vectors
+        self._counts_tokens |= parsed.tokens > 0
+        return parsed
 
     async def _post(self, body: Mapping[str, Any]) -> bytes:
         count = len(body["input"])
@@ -263,10 +310,12 @@ class RemoteEmbedder:
             )
         return answer
 
-    def _vectors(self, answer: bytes, count: int) -> Vectors:
+    def _parse(self, answer: bytes, count: int) -> _Answer:
         try:
             rows: dict[int, Any] = {}
-            entries = json.loads(answer)["data"]
+            content = json.loads(answer)
+            entries = content["data"]
+            tokens = int((content.get("usage") or {}).get("prompt_tokens") or 0)
             if len(entries) != count:
                 raise EmbeddingFailed(f"the server sent {len(entries)} vectors for {count} texts")
             for at, entry in enumerate(entries):
@@ -290,7 +339,7 @@ class RemoteEmbedder:
             )
         if raw.ndim == 2 and not (np.isfinite(raw).all() and raw.any(axis=1).all()):
             raise _Refused(200, _Cause.NO_VECTOR)
-        return unit_rows(raw, (count, self.dimension))
+        return _Answer(unit_rows(raw, (count, self.dimension)), tokens)
 
 
 class _RetryableFailure(Exception):

@@ -37,6 +37,7 @@ class EmbeddingServer:
     max_texts: int = 2_048
     max_tokens: int = 8_192
     max_request_tokens: int = 300_000
+    read_tokens: int | None = None  # it then counts tokens, and cuts texts off, as Ollama does
     status: int = 400  # of a request beyond a limit
     message: str = "the maximum context length is exceeded"
     forbidden: str | None = None  # a word that its content filter refuses
@@ -53,6 +54,8 @@ class EmbeddingServer:
     def answer(self, body: dict[str, Any]) -> tuple[int, object]:
         """The status and JSON for a request."""
         texts = body["input"]
+        if self.read_tokens is not None:
+            texts = [text[: 4 * self.read_tokens] for text in texts]
         tokens = [-(-len(text.encode()) // 4) for text in texts]
         if "dimensions" in body and not self.takes_dimensions:
             return self.status, {"error": "this model does not support specifying dimensions"}
@@ -72,7 +75,8 @@ class EmbeddingServer:
                 if status != 200:
                     return status, {"error": {"message": fault}}
                 entry["embedding"] = fault
-        return 200, {"data": data}
+        usage = None if self.read_tokens is None else {"prompt_tokens": sum(tokens)}
+        return 200, {"data": data, "usage": usage}
 
 
 def vector_of(text: str, size: int) -> list[float]:

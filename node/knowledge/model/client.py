@@ -279,6 +279,11 @@ def _refusal(status: int, complaint: bytes, sent: bytes) -> Unavailable:
         return BadAnswer(DECLINED)
     if mentions(_ABOUT_KEY):
         return UnclearFault(BAD_KEY)
+    if status == 413 and mentions(RATE_LIMIT):  # waiting would not help, but a smaller batch may
+        return UnclearFault(
+            "the request has more tokens than the language model's rate limit allows; raise that "
+            f"limit at the provider, or lower {SECTION}.max_output_tokens"
+        )
     if mentions(_ABOUT_LENGTH) or status == 413:
         return UnclearFault(
             f"the request is too long for the language model; lower {SECTION}.max_output_tokens, "

@@ -67,6 +67,8 @@ async def test_errors_name_their_cause(edge: Edge, chat: ChatServer) -> None:
     causes = [
         (Status(400, too_long), "longer context"),
         (Status(400, "The prompt is longer than the maximum model length"), "longer context"),
+        (Status(413, "Request too large for m on tokens per minute (TPM)"), "rate limit"),
+        (Status(413, "Payload too large"), "longer context"),
         (Status(400, "The model is enabled only for api versions 2024-12-01"), "api-version"),
         (Choice({}, "content_filter"), "refused to answer"),
     ]

@@ -154,7 +154,7 @@ async def respond(source: NodeSource, scope: Scope, raw: bytes) -> Response:
     if not 0 < len(batch) <= MAX_BATCH:  # the SDK refuses an empty or larger one
         return await _respond_to_message(source, scope, raw)
     bodies = []
-    for message in batch:
+    for message in _without_cancelled(batch):
         response = await _respond_to_message(source, scope, bytes(message))
         if response.status_code > 400:  # the headers are at fault
             return response
@@ -173,6 +173,24 @@ def _batch_in(scope: Scope, raw: bytes) -> list[msgspec.Raw]:
         return msgspec.json.decode(raw, type=list[msgspec.Raw])
     except (msgspec.DecodeError, RecursionError):
         return []
+
+
+def _without_cancelled(batch: list[msgspec.Raw]) -> list[msgspec.Raw]:
+    """The messages of a batch, without the requests that a later one cancels."""
+    cancelled = []
+    kept = []
+    for message in reversed(batch):
+        try:
+            content = msgspec.json.decode(message)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+            content = None  # the SDK answers it with an error
+        match content:
+            case {"id": request_id, "method": _} if request_id in cancelled:
+                continue
+            case {"method": "notifications/cancelled", "params": {"requestId": request_id}}:
+                cancelled.append(request_id)
+        kept.append(message)
+    return kept[::-1]
 
 
 async def _respond_to_message(source: NodeSource, scope: Scope, raw: bytes) -> Response:

@@ -95,6 +95,8 @@ class StdioTransport:
     def _answer(self, requests: Sequence[_Request], errors: Sequence[Json], is_batch: bool) -> None:
         responses = [*errors]
         for request in requests:
+            if request.id not in self._awaited:  # it was cancelled before its turn
+                continue
             outcome = self._respond(request.method, request.params)
             with self._lock:
                 awaited = self._awaited.pop(request.id, 0)

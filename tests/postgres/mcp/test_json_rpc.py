@@ -29,6 +29,10 @@ def request(number: object, method: object = "ping", **others: object) -> dict[s
     return {"jsonrpc": "2.0", "id": number, "method": method} | others
 
 
+def cancellation(number: int) -> dict[str, Any]:
+    return {"jsonrpc": "2.0", "method": "notifications/cancelled", "params": {"requestId": number}}
+
+
 def outline(response: Any) -> Any:
     """The id and the error code of a response, or of each in a batch."""
     if isinstance(response, list):
@@ -92,8 +96,25 @@ def test_notifications_responses_and_blank_lines_get_no_answer(host) -> None:
 
 def test_a_cancelled_call_is_left_out_of_its_batch(host) -> None:
     call = request(1, "tools/call", params={"name": "recall"})
-    cancel = {"jsonrpc": "2.0", "method": "notifications/cancelled", "params": {"requestId": 1}}
-    assert next(host([call, request(2)], cancel)) == [(2, None)]
+    assert next(host([call, request(2)], cancellation(1))) == [(2, None)]
+
+
+def test_a_request_that_its_own_batch_cancels_does_not_run(monkeypatch, capfd) -> None:
+    batch = [request(1, "first"), request(2, "second"), cancellation(1)]
+    stdin = SimpleNamespace(buffer=io.BytesIO(json.dumps(batch).encode()))
+    monkeypatch.setattr(stdio_transport.sys, "stdin", stdin)
+    methods = []
+    StdioTransport(lambda method, _: methods.append(method) or {"result": {}}).run()
+    assert methods == ["second"]
+    assert outline(json.loads(capfd.readouterr().out)) == [(2, None)]
+
+
+async def test_a_call_that_its_own_batch_cancels_stores_nothing_over_http(edge: Edge) -> None:
+    params = {"name": "remember", "arguments": {"content": "The gate opens at six"}}
+    batch = [request(1, "tools/call", params=params), cancellation(1), cancellation(2), request(2)]
+    answered = await edge.post("/mcp", batch, headers=BATCH_HEADERS)
+    assert outline(answered.json()) == [(2, None)]
+    assert (await edge.get("/api/memories")).json()["memories"] == []
 
 
 def test_two_calls_with_one_id_get_two_answers(host) -> None:

@@ -34,6 +34,29 @@ async def other_spellings(db: Database, user_id: str, owner_id: bytes | None) ->
     )
 
 
+async def ids_containing(db: Database, text: str, owner_id: bytes | None, limit: int) -> set[str]:
+    """At least the `limit` shortest ids that contain a text in any spelling."""
+    wanted = _composed(folded_id(text))
+    candidates = await db.read(_candidates_containing, wanted, owner_id, limit)
+    return await trio.to_thread.run_sync(
+        lambda: {each for each in candidates if wanted in _composed(folded_id(each))}
+    )
+
+
+def _composed(text: str) -> str:
+    """The text with its accents joined to their letters, so that "e" is no part of "é"."""
+    return unicodedata.normalize("NFC", text)
+
+
+async def _candidates_containing(
+    tx: Tx, folded: str, owner_id: bytes | None, limit: int
+) -> set[str]:
+    found = await _candidates(tx, folded, owner_id)  # these include all ids that are not ASCII
+    for table in user_tables(await check_catalog(tx)):
+        found.update(await user_scopes.ids_containing(tx, table.name, folded, owner_id, limit))
+    return found
+
+
 async def _candidates(tx: Tx, folded: str, owner_id: bytes | None) -> set[str]:
     found: set[str] = set()
     for table in user_tables(await check_catalog(tx)):

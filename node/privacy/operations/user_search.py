@@ -16,7 +16,7 @@ from node.api.inputs import Input, SearchText, clamped
 from node.api.operation import Call, operation, project_label
 from node.api.results import Result
 from node.api.route import Route
-from node.privacy.spellings import other_spellings
+from node.privacy.spellings import ids_containing
 from storage.model import AgentId, ProjectId, id_text
 from storage.postgres.pool import Tx
 from storage.rows.deletion import user_scopes
@@ -74,25 +74,19 @@ async def find_users(call: Call, given: FindUsersInput) -> FoundUsers:
     owner_id = None if bound is None else bound.id
     await call.services.store_waiting()
     text = given.contains.strip()
-    spellings = await other_spellings(call.services.db, text, owner_id)
-    found = await call.services.db.read(_search, text, spellings, owner_id, given.limit + 1)
+    matching = await ids_containing(call.services.db, text, owner_id, given.limit + 1)
+    # The exact id comes first, since another spelling of it may be another person.
+    ranked = sorted(matching, key=lambda user_id: (user_id != text, len(user_id), user_id))
+    found = await call.services.db.read(_row_counts, ranked[: given.limit + 1], owner_id)
     users = [FoundUser(user_id, _agents(call, counts)) for user_id, counts in found.items()]
     return FoundUsers(users[: given.limit], len(users) > given.limit, given.limit)
 
 
-async def _search(
-    tx: Tx, text: str, spellings: list[str], owner_id: bytes | None, limit: int
-) -> dict[str, _RowCounts]:
+async def _row_counts(tx: Tx, user_ids: list[str], owner_id: bytes | None) -> dict[str, _RowCounts]:
     tables = [table.name for table in user_tables(await check_catalog(tx))]
-    matching = set(spellings)
+    found: dict[str, _RowCounts] = {user_id: defaultdict(Counter) for user_id in user_ids}
     for table in tables:
-        matching.update(await user_scopes.ids_containing(tx, table, text, owner_id, limit))
-    # The exact id comes first, since another spelling of it may be another person.
-    ranked = sorted(matching, key=lambda user_id: (user_id != text, len(user_id), user_id))
-    shortest = ranked[:limit]
-    found: dict[str, _RowCounts] = {user_id: defaultdict(Counter) for user_id in shortest}
-    for table in tables:
-        for rows in await user_scopes.rows_by_agent(tx, table, shortest, owner_id):
+        for rows in await user_scopes.rows_by_agent(tx, table, user_ids, owner_id):
             found[rows.user_id][rows.agent_id, rows.project_id][table] = rows.n
     return found
 

@@ -54,6 +54,15 @@ async def test_ids_that_differ_only_in_case_or_form_name_each_other(shop: Edge) 
     assert {each["user_id"] for each in found["users"]} == {"strauß", "STRAUSS", "STRAUẞ"}
 
 
+@pytest.mark.parametrize("text", ["strauss@", "STRAUß@", "auẞ"])
+async def test_a_part_of_an_id_finds_it_in_any_spelling(shop: Edge, text: str) -> None:
+    spellings = {"eva.strauß@example.org", "EVA.STRAUSS@example.org", "STRAUẞ@example.org"}
+    for user in (*spellings, "sträuße@example.org", "straus@example.org"):
+        await remember(shop, user, "Likes tea")
+    found = await ok(shop, "/api/users/find", {"contains": text})
+    assert {each["user_id"] for each in found["users"]} == spellings
+
+
 async def test_a_token_learns_only_of_users_that_it_may_list(shop: Edge) -> None:
     async def token(role: str, **fields: Any) -> str:
         asked = {"role": role, "scope": {"agent": "support"}} | fields

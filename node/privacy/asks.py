@@ -35,26 +35,26 @@ class _Tagged(msgspec.Struct, frozen=True, tag=True):
 
 
 class Describe(_Tagged, frozen=True):
-    whose: TextFilter
+    text_filter: TextFilter
 
 
 class ListTexts(_Tagged, frozen=True):
-    whose: TextFilter
+    text_filter: TextFilter
     after: bytes
 
 
 class ReadTexts(_Tagged, frozen=True):
-    whose: TextFilter
+    text_filter: TextFilter
 
 
 class ExportMemories(_Tagged, frozen=True):
-    whose: TextFilter
+    text_filter: TextFilter
 
 
 class ExportRecords(_Tagged, frozen=True):
     """A user's rows that `ExportMemories` leaves out, from the one with this number on."""
 
-    whose: TextFilter
+    text_filter: TextFilter
     start: Count
 
 

@@ -37,7 +37,7 @@ class Source:
     """A node, with what it has said about the data, and why it was not read, or only in part."""
 
     node_id: NodeId
-    whose: TextFilter
+    text_filter: TextFilter
     descriptions: list[asks.Description] = field(default_factory=list)
     why_not: str | None = None
     has_failed: bool = False
@@ -53,7 +53,7 @@ class Collection:
         self._call = call
         self._desk = OfficersDesk(call.services)
         self._unasked = {**unasked}
-        self.sources = [Source(node_id, whose) for node_id, whose in asked.items()]
+        self.sources = [Source(node_id, text_filter) for node_id, text_filter in asked.items()]
         self._entries: list[tuple[Entry, Source]] = []
         self.read_count = 0
         """The number of texts that `texts` has given the last time."""
@@ -104,8 +104,8 @@ class Collection:
         self.read_count = 0
         for batch in self._batches():
             found = {}
-            for source, whose in _by_source(batch).items():
-                if answer := await self._ask(source, asks.ReadTexts(whose), asks.Texts):
+            for source, text_filter in _by_source(batch).items():
+                if answer := await self._ask(source, asks.ReadTexts(text_filter), asks.Texts):
                     for text in answer.texts:
                         found[source, text.id] = text, answer.agents.get(text.agent_id, "unknown")
             read = [(entry, *found[of, entry.id]) for entry, of in batch if (of, entry.id) in found]
@@ -115,8 +115,8 @@ class Collection:
     async def memory_lines(self) -> AsyncGenerator[bytes]:
         """The lines for the memories that have neither a source nor a history."""
         for batch in self._batches():
-            for source, whose in _by_source(batch).items():
-                if answer := await self._ask(source, asks.ExportMemories(whose), asks.Lines):
+            for source, text_filter in _by_source(batch).items():
+                if answer := await self._ask(source, asks.ExportMemories(text_filter), asks.Lines):
                     yield answer.data
 
     async def record_lines(self) -> AsyncGenerator[bytes]:
@@ -125,7 +125,7 @@ class Collection:
             start: int | None = 0
             while start is not None:
                 answer = await self._ask(
-                    source, asks.ExportRecords(source.whose, start), asks.Lines
+                    source, asks.ExportRecords(source.text_filter, start), asks.Lines
                 )
                 if answer is None:
                     break
@@ -136,12 +136,12 @@ class Collection:
 
     async def _list(self, source: Source) -> list[Entry]:
         entries: list[Entry] = []
-        for whose in in_parts(source.whose):
-            if description := await self._ask(source, asks.Describe(whose), asks.Description):
+        for text_filter in in_parts(source.text_filter):
+            if description := await self._ask(source, asks.Describe(text_filter), asks.Description):
                 source.descriptions.append(description)
                 source.why_not = PARTLY_SEEN if description.is_partial else None
             after = b""
-            while page := await self._ask(source, asks.ListTexts(whose, after), asks.Entries):
+            while page := await self._ask(source, asks.ListTexts(text_filter, after), asks.Entries):
                 entries += page.entries
                 if not (page.has_more and page.entries):
                     break
@@ -185,7 +185,7 @@ def _by_source(batch: Sequence[tuple[Entry, Source]]) -> dict[Source, TextFilter
     ids: defaultdict[Source, list[bytes]] = defaultdict(list)
     for entry, source in batch:
         ids[source].append(entry.id)
-    return {source: structs.replace(source.whose, ids=each) for source, each in ids.items()}
+    return {source: structs.replace(source.text_filter, ids=each) for source, each in ids.items()}
 
 
 def _in_order(listed: Mapping[Source, list[Entry]]) -> list[tuple[Entry, Source]]:

@@ -142,7 +142,7 @@ async def _of_user(call: Call, given: CopyUserInput) -> _Job:
     own = services.local.node_id
     owner, places = await coverage_of(call, given)
     await reach.check_request(call, given.subject_request)
-    whose = TextFilter(given.user_id, owner)
+    text_filter = TextFilter(given.user_id, owner)
     homes = reach.homes_of(call, owner)
     is_own_agent = owner is not None and services.local.keys.has_agent(owner.id)
     known = services.access.current.projects
@@ -153,12 +153,12 @@ async def _of_user(call: Call, given: CopyUserInput) -> _Job:
         others = {*reach.members_of(call, None)} - {*homes}
         unasked |= {each: places.unread.get(each) for each in others}
         unasked |= dict.fromkeys(places.partly_read, reach.PARTLY_SEEN)
-    collection = Collection(call, dict.fromkeys([own, *homes], whose), unasked)
+    collection = Collection(call, dict.fromkeys([own, *homes], text_filter), unasked)
     await collection.begin()
     if collection.failed:  # a member that lets nobody read it still says whether it has the id
         answered = places or await find_places(call, given.user_id, owner)
         collection.leave_out([x for x in collection.failed if answered.has_nothing(x, owner)])
-    step_for = whose if places is None else TextFilter(given.user_id)
+    step_for = text_filter if places is None else TextFilter(given.user_id)
     return _Job(call, collection, step_for, given.subject_request)
 
 
@@ -167,7 +167,7 @@ class _Job(msgspec.Struct, frozen=True):
 
     call: Call
     collection: Collection
-    whose: TextFilter
+    text_filter: TextFilter
     request: int | None
     mentions: Mentions | None = None  # for the matches of a search
 
@@ -183,7 +183,7 @@ class _Job(msgspec.Struct, frozen=True):
             self.call,
             self.request,
             EXPORT,
-            self.whose,
+            self.text_filter,
             collection.nodes,
             is_empty=collection.is_empty,
         )
@@ -230,7 +230,7 @@ class _Job(msgspec.Struct, frozen=True):
 
     async def _page(self) -> Stream:
         collection = self.collection
-        user_id = self.whose.user_id
+        user_id = self.text_filter.user_id
         now = self.call.services.local.wall()
         missing_at_first = [each.name for each in self._missing()]
         yield copy_page.beginning(user_id, now, collection.sections, missing_at_first).encode()

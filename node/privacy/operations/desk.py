@@ -53,32 +53,32 @@ class OfficersDesk:
     async def answer(self, ask: asks.Ask, actor: str, within: Within = None) -> asks.Answer:
         services = self._services
         if not isinstance(ask, asks.ListRestricted):
-            _check(ask.whose, type(ask))
+            _check(ask.text_filter, type(ask))
         match ask:
-            case asks.Describe(whose):
-                return await self._describe(whose, within)
-            case asks.ListTexts(whose, after):
-                return await self._list_texts(whose, within, after)
-            case asks.ReadTexts(whose):
+            case asks.Describe(text_filter):
+                return await self._describe(text_filter, within)
+            case asks.ListTexts(text_filter, after):
+                return await self._list_texts(text_filter, within, after)
+            case asks.ReadTexts(text_filter):
                 now = services.local.wall()
-                texts = await services.db.read(personal_texts.texts, whose, within, now)
+                texts = await services.db.read(personal_texts.texts, text_filter, within, now)
                 return asks.Texts(texts, self._names(each.agent_id for each in texts))
-            case asks.ExportMemories(whose):
-                ids = await services.db.read(personal_texts.memory_ids, whose, within)
+            case asks.ExportMemories(text_filter):
+                ids = await services.db.read(personal_texts.memory_ids, text_filter, within)
                 return asks.Lines(await memory_lines(services, ids))
-            case asks.ExportRecords(whose, start):
-                return await self._plans.lines(actor, whose, within, start)
+            case asks.ExportRecords(text_filter, start):
+                return await self._plans.lines(actor, text_filter, within, start)
             case asks.ListRestricted(after, limit):
                 read = services.db.read
                 rows = await read(restrictions.page, within=within, after=after, limit=limit)
                 return asks.Restrictions(rows, self._names(each.agent_id for each in rows))
 
-    async def _describe(self, whose: TextFilter, within: Within) -> asks.Description:
+    async def _describe(self, text_filter: TextFilter, within: Within) -> asks.Description:
         services = self._services
         config = services.reloader.current
         now = services.local.wall()
         await services.store_waiting()
-        ids = await services.db.read(personal_texts.memory_ids, whose, within)
+        ids = await services.db.read(personal_texts.memory_ids, text_filter, within)
         found = await services.db.read(holdings.inventory, None, ids, now, services.local.node_id)
         held = SubjectHoldings(
             at=now,
@@ -91,20 +91,22 @@ class OfficersDesk:
         is_remote = config.embedding.provider == "remote"
         urls = (config.language_model.base_url, config.embedding.base_url if is_remote else None)
         servers = sorted({urlsplit(url).hostname or "" for url in urls if url})
-        return asks.Description(held, servers, await self._is_partial(whose, within))
+        return asks.Description(held, servers, await self._is_partial(text_filter, within))
 
-    async def _is_partial(self, whose: TextFilter, within: Within) -> bool:
+    async def _is_partial(self, text_filter: TextFilter, within: Within) -> bool:
         """The answer is the same for every user, so it does not tell who is out of sight."""
-        if within is None or whose.user_id is None or whose.owner is not None:
+        if within is None or text_filter.user_id is None or text_filter.owner is not None:
             return False
-        digest = user_digest(whose.user_id)
+        digest = user_digest(text_filter.user_id)
         found = await self._services.db.read(read_holdings, digest, (), projects=within)
         return found.has_unseen_users
 
-    async def _list_texts(self, whose: TextFilter, within: Within, after: bytes) -> asks.Entries:
+    async def _list_texts(
+        self, text_filter: TextFilter, within: Within, after: bytes
+    ) -> asks.Entries:
         own = self._services.local.node_id
         entries = await self._services.db.read(
-            personal_texts.entries, whose, within, own, after=after, limit=MAX_ENTRIES
+            personal_texts.entries, text_filter, within, own, after=after, limit=MAX_ENTRIES
         )
         return asks.Entries(entries, len(entries) == MAX_ENTRIES)
 
@@ -112,10 +114,10 @@ class OfficersDesk:
         return {each: self._services.agents.display_name(each) or id_text(each) for each in {*ids}}
 
 
-def _check(whose: TextFilter, kind: type[asks.Ask]) -> None:
+def _check(text_filter: TextFilter, kind: type[asks.Ask]) -> None:
     """Raise InvalidInput for an ask that would cover more than one person's data."""
-    if whose.owner is not None and whose.owner.kind not in OWNERS:
+    if text_filter.owner is not None and text_filter.owner.kind not in OWNERS:
         raise InvalidInput("the owner must be an agent or a project")
     needs_ids = kind in (asks.ReadTexts, asks.ExportMemories)
-    if whose.ids is None and (needs_ids or whose.user_id is None):
+    if text_filter.ids is None and (needs_ids or text_filter.user_id is None):
         raise InvalidInput("a user or memories are required")

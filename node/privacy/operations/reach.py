@@ -92,13 +92,13 @@ def listed_by_node(call: Call, elsewhere: Iterable[MatchesAt]) -> dict[NodeId, s
     return listed
 
 
-def in_parts(whose: TextFilter) -> Iterator[TextFilter]:
+def in_parts(text_filter: TextFilter) -> Iterator[TextFilter]:
     """One for each ask, since an ask has room for only so many ids."""
-    if whose.ids is None:
-        yield whose
+    if text_filter.ids is None:
+        yield text_filter
         return
-    for start in range(0, len(whose.ids), asks.MAX_IDS):
-        yield structs.replace(whose, ids=whose.ids[start : start + asks.MAX_IDS])
+    for start in range(0, len(text_filter.ids), asks.MAX_IDS):
+        yield structs.replace(text_filter, ids=text_filter.ids[start : start + asks.MAX_IDS])
 
 
 def outcome(call: Call, node_id: NodeId, why_not: str | None = None) -> NodeReached:
@@ -121,7 +121,7 @@ async def note_step(
     call: Call,
     number: int | None,
     kind: str,
-    whose: TextFilter,
+    text_filter: TextFilter,
     nodes: Sequence[NodeReached],
     *,
     is_empty: bool = False,
@@ -132,8 +132,8 @@ async def note_step(
     """
     if number is None:
         return
-    is_search = whose.user_id is None
-    step = step_of(call, kind, whose)
+    is_search = text_filter.user_id is None
+    step = step_of(call, kind, text_filter)
     if is_empty and not is_search:
         step = step._replace(person=subject_requests.NOBODY)
     missed = {bytes.fromhex(each.node_id) for each in nodes if not each.reached}
@@ -146,12 +146,12 @@ async def note_step(
         await call.services.db.transact(subject_requests.note_kind, number, subject_requests.FOUND)
 
 
-def step_of(call: Call, kind: str, whose: TextFilter) -> subject_requests.Step:
+def step_of(call: Call, kind: str, text_filter: TextFilter) -> subject_requests.Step:
     """How the register names a step for a user, or for the matches of a search."""
     person = subject_requests.MATCHES
-    if whose.user_id is not None:
-        person = _short_hash(call, f"user {whose.user_id}")
-    owner = None if whose.owner is None else whose.owner.id.hex()[:8]
+    if text_filter.user_id is not None:
+        person = _short_hash(call, f"user {text_filter.user_id}")
+    owner = None if text_filter.owner is None else text_filter.owner.id.hex()[:8]
     return subject_requests.Step(kind, person, owner)
 
 

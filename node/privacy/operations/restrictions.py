@@ -149,7 +149,7 @@ async def restriction_info(call: Call, order: Order) -> PlacedRestriction:
 
 async def restrict_everywhere(
     call: Call,
-    whose: TextFilter,
+    text_filter: TextFilter,
     same: Sequence[Order],
     request: int | None,
     *,
@@ -169,17 +169,17 @@ async def restrict_everywhere(
         done = Done(repeated[0])
         await placing.send_again(done.order)
     else:
-        user_id = whose.user_id
+        user_id = text_filter.user_id
         terms = Terms(
             user=None if user_id is None else user_digest(user_id),
-            memories=None if whose.ids is None else tuple(whose.ids),
+            memories=None if text_filter.ids is None else tuple(text_filter.ids),
             placed_by=actor if request is None else f"request {request}",
         )
         done = await placing.place(
-            "restriction", whose.owner, terms, actor=actor, user_id=user_id, homes=homes
+            "restriction", text_filter.owner, terms, actor=actor, user_id=user_id, homes=homes
         )
     if request is not None:
-        made = RequestStep(request, reach.step_of(call, RESTRICTION, whose), not_searched)
+        made = RequestStep(request, reach.step_of(call, RESTRICTION, text_filter), not_searched)
         note = order_progress.note_for_request
         await call.services.db.transact(note, placing.rights, done.order, made)
     await placing.await_answers([done.order])

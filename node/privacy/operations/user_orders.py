@@ -125,19 +125,19 @@ async def restrict_user(call: Call, given: RestrictUserInput) -> UserRestriction
     owner, places = await coverage_of(call, given)
     if places is not None and places.doubts():
         owner = None
-    whose = TextFilter(given.user_id, owner)
+    text_filter = TextFilter(given.user_id, owner)
     in_force = await call.services.db.read(orders.restricted_users, user_digest(given.user_id))
     same = [
         each
         for each in await _restrictions_of(call, given.user_id)
-        if not each.is_ended and each.header.owner == whose.owner
+        if not each.is_ended and each.header.owner == text_filter.owner
         if each.covered <= {user.owner.id for user in in_force}  # no erasure has ended a part
     ]
     await reach.check_request(call, given.subject_request)
     is_unknown = await _is_unknown(call, given.user_id, owner, places)
     request = None if is_unknown else given.subject_request
-    done = await restrict_everywhere(call, whose, same, request)
-    result = await _result(call, whose, [done], restricted=True)
+    done = await restrict_everywhere(call, text_filter, same, request)
+    result = await _result(call, text_filter, [done], restricted=True)
     return structs.replace(result, restriction=done.order.number, found_nothing=is_unknown or UNSET)
 
 
@@ -172,25 +172,25 @@ def _includes(call: Call, wider: Scope | None, owner: Scope | None) -> bool:
 
 
 async def _result(
-    call: Call, whose: TextFilter, steps: Sequence[Done], *, restricted: bool
+    call: Call, text_filter: TextFilter, steps: Sequence[Done], *, restricted: bool
 ) -> UserRestriction:
     nodes = await order_results.nodes_of(call, [each.order for each in steps])
     return UserRestriction(
         restricted=restricted,
         changed=sum(len(each.memories) for each in steps),
-        other_nodes=await _other_nodes(call, whose),
+        other_nodes=await _other_nodes(call, text_filter),
         complete=all(each.reached for each in nodes),
         nodes=nodes or UNSET,
     )
 
 
-async def _other_nodes(call: Call, whose: TextFilter) -> list[str]:
+async def _other_nodes(call: Call, text_filter: TextFilter) -> list[str]:
     """The other members that have their own agents in the scope."""
-    if whose.owner is None or whose.user_id is None:
+    if text_filter.owner is None or text_filter.user_id is None:
         return [each.hex() for each in reach.members_of(call, None)]
-    if whose.owner.project_id is None:
+    if text_filter.owner.project_id is None:
         return []
-    user = UserScope.of(whose.owner, whose.user_id)
+    user = UserScope.of(text_filter.owner, text_filter.user_id)
     members = await call.services.db.read(users.members, call.services.local, user)
     return sorted(each.hex() for each in members)
 

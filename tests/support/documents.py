@@ -20,7 +20,7 @@ CALL = re.compile(r"(?:^|[\s`(/])mnemesh(?= [a-z])(?P<rest>[^`\n|;&#)]*)", re.M)
 KEY = re.compile(r"`([a-z0-9_]+(?:\.[a-z0-9_]+)+)`")
 FILES = {"agent.yaml", "database.dump", "log.jsonl"}
 IGNORED = {"auth.login", "gossip.views"}
-"""Keys of the first release that the upgrade page names."""
+"""Keys of the first release that the changelog names."""
 SUFFIXES = ("_bucket", "_sum", "_count")
 
 

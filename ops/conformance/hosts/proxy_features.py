@@ -204,13 +204,24 @@ def _with_later_answers(proxy: Proxy, background: Model) -> Iterator[Result]:
 
     script = background.on("Research nut-free cakes", Reply("There are many."))
     proxy.send("ann", [said(script.cue)], "responses", model="background", background=True)
-    url = f"{URL}/v1/responses/{json.loads(proxy.last_response)['id']}"
     for _ in range(2):
-        with proxy.machine.sandbox.network.entered():
-            headers = {"Authorization": f"Bearer {MASTER_KEY}"}
-            fetched = httpx.get(url, headers=headers, trust_env=False)
+        fetched = _fetch_last_response(proxy)
     proxy.expect("master:ann", script)
-    yield "a response in the background", faults(fetched.text, has=("There are many.",))
+    yield "a response in the background", faults(fetched, has=("There are many.",))
+
+    script = background.on("Research my rash", Reply("Your rash is harmless."))
+    proxy.send("eve", [said(script.cue)], "responses", model="background", background=True)
+    erasure = proxy.machine.erase("mnemesh erase user master:eve --project chat")
+    yield "Eve is erased while her response is under way", erasure
+    # The last check finds this answer if it is stored.
+    yield "she still gets it", faults(_fetch_last_response(proxy), has=("harmless",))
+
+
+def _fetch_last_response(proxy: Proxy) -> str:
+    url = f"{URL}/v1/responses/{json.loads(proxy.last_response)['id']}"
+    with proxy.machine.sandbox.network.entered():
+        headers = {"Authorization": f"Bearer {MASTER_KEY}"}
+        return httpx.get(url, headers=headers, trust_env=False).text
 
 
 def _with_cache(proxy: Proxy) -> Iterator[Result]:

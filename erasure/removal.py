@@ -363,6 +363,7 @@ async def _leave_marks(
     """Keep an open chat, a late write or an import from storing these rows again."""
     if tier.name == "pg.memory_history":
         await erased_imports.keep_forgotten(tx, node.removal(run.id), [*map(int, rids)])
+        await removal_marks.mark_repeats(tx, node.removal(run.id), events=[*map(int, rids)])
     if tier.name == "pg.graphs":
         await removal_marks.mark_lines(tx, node.removal(run.id), [*map(int, rids)])
     if tier.name not in ("pg.sessions", "pg.memories"):

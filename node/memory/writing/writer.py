@@ -502,7 +502,12 @@ async def _resolve_conflict(
             is_repeat = memory.content_hash == equal.content_hash and not _is_retry(memory, equal)
             repeated_by = memory.updated_by if is_repeat else None
             await memories.count_seen_again(
-                tx, equal.id, now, is_restated=is_restated, repeated_by=repeated_by
+                tx,
+                equal.id,
+                now,
+                is_restated=is_restated,
+                repeated_by=repeated_by,
+                key=memory.idempotency_key,
             )
             if is_restated:
                 equal = replace(equal, restated_at=now)

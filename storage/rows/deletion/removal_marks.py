@@ -170,6 +170,20 @@ async def mark_forgotten(tx: Tx, removal: Removal, ids: Sequence[MemoryId]) -> N
     # The log of deletions outlasts erasures, so it gets none of these marks of texts. A database
     # that loses this transaction treats the memories as erased instead.
     log_only(tx, removal, logged)
+    if repeated := [row["id"] for row in rows if row["is_repeated"]]:
+        await mark_repeats(tx, removal, ids=repeated)
+
+
+async def mark_repeats(
+    tx: Tx, removal: Removal, *, ids: Sequence[MemoryId] = (), events: Sequence[int] = ()
+) -> None:
+    """Mark the idempotency keys of the repeats of these memories, or of these history events."""
+    expiries = {}
+    for row in await tx.fetch(SQL.keys_of_repeats, ids=list(ids), events=list(events)):
+        marks = removal.marks_of(row)
+        kept = marks.until(removal.now + WRITE_PERIOD)
+        expiries[marks.idempotency_key(row["idempotency_key"])] = kept
+    await add(tx, removal, expiries)
 
 
 async def mark_erased(

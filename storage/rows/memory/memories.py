@@ -311,11 +311,18 @@ async def by_source(
 
 
 async def count_seen_again(
-    tx: Tx, memory_id: MemoryId, now: datetime, *, is_restated: bool, repeated_by: str | None
+    tx: Tx,
+    memory_id: MemoryId,
+    now: datetime,
+    *,
+    is_restated: bool,
+    repeated_by: str | None,
+    key: str | None,
 ) -> None:
     """Increment the count of how often a locked memory was stored.
 
-    The first repeat with a `repeated_by` becomes an event in its history.
+    The first repeat with a `repeated_by` becomes an event in its history, as does each one with
+    an idempotency `key`.
     """
     await tx.execute(
         SQL.increment_seen,
@@ -324,6 +331,7 @@ async def count_seen_again(
         now=now,
         restated_at=now if is_restated else None,
         repeated_by=repeated_by,
+        key=key,
     )
     if is_restated:
         tx.changes.marked.add(memory_id)

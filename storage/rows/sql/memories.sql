@@ -96,16 +96,19 @@ LIMIT 1;
 -- name: increment_seen
 -- Count a repeated store of the same memory. With `repeated_by`, note it in the history, unless an
 -- earlier repeat is there. The caller has locked the row, so concurrent repeats see each other.
+-- A repeat with an idempotency key is always noted, since a removal marks that key too.
 WITH seen AS (
     UPDATE memories SET seen_count = seen_count + 1, restated_at = coalesce(:restated_at::timestamptz, restated_at)
     WHERE id = :id
     RETURNING id, agent_id, project_id, user_id, jsonb_build_object('dedupedExistingId', :id_text::text) AS note
 )
 INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, changed_by, reason, metadata, created_at)
-SELECT s.id, s.agent_id, s.project_id, s.user_id, 'none', :repeated_by::text, 'the same text was stored again', s.note, :now
+SELECT s.id, s.agent_id, s.project_id, s.user_id, 'none', :repeated_by::text, 'the same text was stored again',
+       s.note || jsonb_strip_nulls(jsonb_build_object('idempotencyKey', :key::text)), :now
 FROM seen s
 WHERE :repeated_by::text IS NOT NULL
-  AND NOT EXISTS (SELECT FROM memory_history h WHERE h.memory_id = s.id AND h.metadata @> s.note);
+  AND (:key::text IS NOT NULL
+       OR NOT EXISTS (SELECT FROM memory_history h WHERE h.memory_id = s.id AND h.metadata @> s.note));
 
 -- name: by_ids
 -- Rows by id, deleted ones included.

@@ -5,6 +5,7 @@
 -- `digest` is that of the text as it was sent, and `digests` are those of all its versions.
 SELECT a.name AS agent, m.agent_id, m.project_id, m.user_id, m.scope_label, m.source_id, m.idempotency_key,
        m.former_ids, m.deleted_at, m.sequence, coalesce(m.source_type = 'turn', false) AS is_turn,
+       m.seen_count > 1 AS is_repeated, m.id,
        CASE WHEN m.source_id NOT LIKE 'abandoned:%' THEN m.position END AS position,
        CASE WHEN m.dated THEN m.created_at END AS said_at,
        EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.cause = 'erase') AS is_erased,
@@ -20,6 +21,13 @@ SELECT DISTINCT a.name AS agent, m.user_id, m.idempotency_key, coalesce(m.source
        m.sequence
 FROM memories m JOIN agents a ON a.agent_id = m.agent_id
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[]) AND m.kind = 'cell';
+
+-- name: keys_of_repeats
+-- The owners and idempotency keys of the writes that only found a stored memory, by its id or by their events.
+SELECT a.name AS agent, h.user_id, h.metadata ->> 'idempotencyKey' AS idempotency_key
+FROM memory_history h JOIN agents a ON a.agent_id = h.agent_id
+WHERE (h.memory_id = ANY ((SELECT :ids::bytea[])::bytea[]) OR h.id = ANY ((SELECT :events::bigint[])::bigint[]))
+  AND h.event = 'none' AND h.metadata ? 'idempotencyKey';
 
 -- name: ids_of_memories
 -- The owners and former ids of those memories that belong to this node's agents, perhaps with the present ids.

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 import trio
 
+from erasure import driver
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
@@ -41,3 +43,23 @@ async def test_a_new_text_of_a_source_is_no_repeat(edge: Edge) -> None:
     for text in ("Ann likes tea", "Ann likes coffee"):
         memory_id = await remember(edge, text, source_id="drinks")
     assert [each["event"] for each in await events(edge, memory_id)] == ["created", "updated"]
+
+
+@pytest.mark.parametrize("removal", ["forget", "erase"])
+async def test_the_key_of_a_repeat_keeps_its_retry_from_undoing_a_removal(
+    edge: Edge, removal: str
+) -> None:
+    async def send(content: str, key: str) -> int:
+        body = {"content": content, "idempotency_key": key, "user_id": "ann"}
+        return (await edge.post("/api/memory/remember", body)).status_code
+
+    memory_id = await remember(edge, "Ann likes tea", user_id="ann")
+    repeats = [("Ann likes tea", "first"), ("ann likes TEA!", "second")]
+    assert [await send(*each) for each in repeats] == [200, 200]
+    if removal == "forget":
+        await edge.post("/api/memory/forget", {"ids": [memory_id], "user_id": "ann"})
+    else:
+        begun = await edge.post("/api/erasures/user", {"user_id": "ann", "wait": False})
+        await driver.drive(edge.services.erasure, begun.json()["erasure_id"])
+    assert [await send(*each) for each in repeats] == [410, 410]
+    assert await send("Ann likes tea", "new") == 200

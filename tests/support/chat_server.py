@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import threading
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -41,6 +41,8 @@ class ChatServer:
     script: deque[Any] = field(default_factory=deque)
     requests: list[dict[str, Any]] = field(default_factory=list)
     keys: list[str | None] = field(default_factory=list)
+    prompt_tokens: Callable[[], int] | None = None
+    """What it says that it has read of the last request."""
 
     @property
     def prompts(self) -> list[str]:
@@ -81,6 +83,8 @@ def serve_chat() -> Iterator[ChatServer]:
                 message = {"content": step if isinstance(step, str) else json.dumps(step)}
                 choice = step._asdict() if isinstance(step, Choice) else {"message": message}
                 answer = {"choices": [choice], "usage": {"total_tokens": TOKENS}}
+                if state.prompt_tokens:
+                    answer["usage"]["prompt_tokens"] = state.prompt_tokens()
             body = json.dumps(answer).encode()
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()

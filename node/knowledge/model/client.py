@@ -105,6 +105,8 @@ class Completion(NamedTuple):
     has_reasoning: bool = False
     should_repeat: bool = False
     """Whether the dialect was changed so that a new request may succeed."""
+    prompt_tokens: int = 0
+    """The tokens of the request that the server says it has read."""
 
 
 @dataclass(slots=True)
@@ -313,6 +315,7 @@ def _completion(body: bytes, limit: int) -> Completion:
         usage = found.get("usage") or {}
         tokens = usage.get("total_tokens")
         written = usage.get("completion_tokens")
+        read = usage.get("prompt_tokens")
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
         raise UnclearFault(
             f"the language model's response is no chat completion; check {SECTION}.base_url"
@@ -323,7 +326,9 @@ def _completion(body: bytes, limit: int) -> Completion:
     elif has_declined or reason in ("content_filter", "refusal"):
         fault = BadAnswer(DECLINED)
     spent = tokens if isinstance(tokens, int) and tokens > 0 else None
-    return Completion(text, spent, fault, has_reasoning)
+    return Completion(
+        text, spent, fault, has_reasoning, prompt_tokens=read if isinstance(read, int) else 0
+    )
 
 
 def _text_of(content: object) -> str:

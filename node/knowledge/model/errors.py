@@ -50,6 +50,16 @@ class CutOff(UnclearFault):
         self.limit = limit
 
 
+class RequestShortened(UnclearFault):
+    """The server has dropped a part of a request, since its context is too short."""
+
+    def __init__(self, tokens: int) -> None:
+        super().__init__(
+            f"the language model's server read only {tokens} tokens of a request; raise its "
+            "context length, in Ollama with OLLAMA_CONTEXT_LENGTH"
+        )
+
+
 class BudgetSpent(Unavailable):
     """Today's `language_model.daily_tokens` do not cover the request."""
 

@@ -3,6 +3,9 @@
 Right before each request, one transaction checks that every source may still be sent, charges the
 token budget and records the provider for erasure certificates. A crash can thus overstate what was
 spent or sent, but never understate it.
+
+Ollama shortens a request that exceeds its context, and only its count of tokens shows that. So
+after a count that looks like such a limit, a longer request is sent, whose count must be higher.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ from node.knowledge.model.errors import (
     CutOff,
     ModelGaveUp,
     ModelUnavailable,
+    RequestShortened,
     UnexplainedRefusal,
 )
 from node.knowledge.model.prompt import Answer, Task, known_label
@@ -41,6 +45,11 @@ if TYPE_CHECKING:
 ACTOR: Final = "language-model"
 BYTES_PER_TOKEN: Final = 3
 """For estimates; English has about four."""
+CONTEXT_STEP_TOKENS: Final = 1_024
+"""A usual context, and half of one, is a multiple of this."""
+KEPT_TOKENS: Final = 8
+"""The most by which a shortened request differs from such a length."""
+PADDING: Final = "\n\n(This is the end of the texts.)"
 _DialectKey: TypeAlias = tuple[str | None, str | None, int]
 """Server, model and limit of output tokens: a new limit lets a model think again."""
 
@@ -109,6 +118,7 @@ class LanguageModel:
         size = len((task.system_message() + text).encode()) // BYTES_PER_TOKEN
         db = self.context.db
         on_trial: dict[_DialectKey, Dialect] = {}
+        suspected_limit = 0
         while True:
             settings = self.settings()
             day = self.context.now().date()
@@ -131,9 +141,15 @@ class LanguageModel:
                 raise
             used = 0 if done is None else done.tokens or size + len(done.text) // BYTES_PER_TOKEN
             await db.transact(providers.spend_tokens, day, used - reserved)
-            if done is not None and not done.should_repeat:
-                self._dialects |= on_trial
+            if done is None or done.should_repeat:
+                continue
+            self._dialects |= on_trial
+            if 0 < done.prompt_tokens <= suspected_limit:
+                raise RequestShortened(done.prompt_tokens)
+            if suspected_limit or not _looks_like_limit(done.prompt_tokens):
                 return self._parsed(task, done)
+            suspected_limit = done.prompt_tokens
+            text += PADDING
 
     def _parsed(self, task: Task, done: Completion) -> Answer:
         try:
@@ -142,6 +158,11 @@ class LanguageModel:
             raise done.fault or error from None
         self.has_answered = True
         return answer
+
+
+def _looks_like_limit(tokens: int) -> bool:
+    nearest = round(tokens / CONTEXT_STEP_TOKENS) * CONTEXT_STEP_TOKENS
+    return nearest > 0 and abs(tokens - nearest) <= KEPT_TOKENS
 
 
 async def _admit(

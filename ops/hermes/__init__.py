@@ -43,11 +43,12 @@ def register(context: Any) -> None:
         sys.path.insert(0, FOLDER)
     try:
         from mnemesh.adapters.hermes import MnemeshMemoryProvider
-        from mnemesh.adapters.hosts.hermes_arrivals import note_arrival
+        from mnemesh.adapters.hosts.hermes_arrivals import EVENT_PATCHES, note_arrival
     except ModuleNotFoundError as missing:
         provider: MemoryProvider = UnpreparedProvider(missing)
     else:
         provider = MnemeshMemoryProvider()
         context.register_hook("pre_gateway_dispatch", note_arrival)
+        EVENT_PATCHES.apply()
     if hasattr(context, "register_memory_provider"):
         context.register_memory_provider(provider)

@@ -3,6 +3,9 @@
 Hermes mixes threads, previews, files and forwarded messages into that text, and a provider gets
 nothing else. The hook `pre_gateway_dispatch` also gets the messenger's message. It runs before
 Hermes checks the sender, and a message may never get a turn, so no text is kept here.
+
+Hermes joins Telegram's messages that come at once, and the hook gets only the first. The others may
+be hers or forwarded, so each is noted when Hermes makes an event of it.
 """
 
 from __future__ import annotations
@@ -11,15 +14,15 @@ import hashlib
 import re
 import threading
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from mnemesh.adapters.hosts.hermes_texts import AFTER_OTHERS_MESSAGES
+from mnemesh.adapters.patches import Patch, Patches
 
 MAX_ARRIVALS: Final = 1_000
-TELEGRAM_SPLIT_CHARS: Final = 4_000
-"""From this length on, Telegram may have split a message, whose parts Hermes joins again."""
 NOTHING: Final = slice(0, 0)
+_LINE_BREAK: Final = re.compile(r"\n\s*")
 _MENTION: Final = re.compile(r"<(@\w+)>|(@\w+)[,:-]*\s*")
 
 
@@ -29,8 +32,8 @@ class Arrival(NamedTuple):
     person: str
     chars: int
     digest: bytes
-    typed: slice | None
-    """The place of the person's words in the text; None if only the wording can tell."""
+    typed: tuple[slice, ...] | None
+    """The places of the person's words in the text; None if only the wording can tell."""
 
     def words_in(self, message: str) -> str | None:
         """What the person has typed; None if that is unknown, or if this is another message."""
@@ -39,10 +42,21 @@ class Arrival(NamedTuple):
         if self.typed is None or _digest(text) != self.digest:
             return None
         are_notes = not notes or notes.startswith("[") or notes.endswith(AFTER_OTHERS_MESSAGES)
-        return text[self.typed] if are_notes or not text else None
+        words = "\n".join(filter(None, (text[place] for place in self.typed)))
+        return words if are_notes or not text else None
+
+
+class _TypedMessage(NamedTuple):
+    """A message on Telegram that Hermes may join to an earlier one."""
+
+    chat_and_sender: tuple[str, str]
+    number: int
+    chars: int
+    digest: bytes
 
 
 _arrivals: Final[deque[Arrival]] = deque(maxlen=MAX_ARRIVALS)
+_typed_messages: Final[deque[_TypedMessage]] = deque(maxlen=MAX_ARRIVALS)
 _lock: Final = threading.Lock()
 
 
@@ -50,9 +64,28 @@ def note_arrival(event: Any, **_: Any) -> None:
     """The hook. It leaves Hermes' `MessageEvent` unchanged."""
     person = f"{event.source.platform.value}:{event.source.user_id}"
     text = event.text or ""
-    arrival = Arrival(person, len(text), _digest(text), _place_of_words(event, text))
+    first = _place_of_words(event, text)
+    typed = None if first is None else (first, *_joined_places(event, text, first.stop))
+    arrival = Arrival(person, len(text), _digest(text), typed)
     with _lock:
         _arrivals.append(arrival)
+
+
+def note_event(event: Any) -> None:
+    """Note what a person has typed on Telegram, before Hermes joins it to anything."""
+    message = event.raw_message
+    if not _is_of_telegram(message) or event.source.is_bot:
+        return
+    words = (_typed_in_telegram(message) or "").strip()
+    if "@" in words:  # Hermes removes the mentions of its bot
+        bot = f"@{message.get_bot().username}".lower()
+        words = _MENTION.sub(lambda each: "" if (each[2] or "").lower() == bot else each[0], words)
+    if words := words.strip():
+        typed = _TypedMessage(
+            _chat_and_sender(event), message.message_id, len(words), _digest(words)
+        )
+        with _lock:
+            _typed_messages.append(typed)
 
 
 def arrival_of(person: str, message: str) -> Arrival | None:
@@ -83,6 +116,29 @@ def _place_of_words(event: Any, text: str) -> slice | None:
     return None if start < 0 else slice(start, start + len(words))
 
 
+def _joined_places(event: Any, text: str, start: int) -> Iterator[slice]:
+    """The places after `start` of her later messages, each of which begins a line."""
+    if not _is_of_telegram(event.raw_message):
+        return
+    with _lock:
+        hers = [each for each in _typed_messages if each.chat_and_sender == _chat_and_sender(event)]
+    for typed in (each for each in hers if each.number > event.raw_message.message_id):
+        for line_break in _LINE_BREAK.finditer(text, start):
+            place = slice(line_break.end(), line_break.end() + typed.chars)
+            if _digest(text[place]) == typed.digest:
+                yield place
+                start = place.stop
+                break
+
+
+def _is_of_telegram(raw_message: object) -> bool:
+    return hasattr(raw_message, "forward_origin")
+
+
+def _chat_and_sender(event: Any) -> tuple[str, str]:
+    return event.source.chat_id, event.source.user_id
+
+
 def _without_removed_mentions(typed: str, text: str) -> str:
     """Hermes removes the mentions of its bot, and keeps the others."""
     kept = _mentions_in(text)
@@ -98,11 +154,9 @@ def _digest(text: str) -> bytes:
 
 
 def _typed_in_telegram(message: Any) -> str | None:
-    """Hermes joins messages that come at once, such as a comment and what it forwards."""
     if message.forward_origin:
         return ""
-    typed: str = message.text or message.caption or ""
-    return None if message.voice or len(typed) >= TELEGRAM_SPLIT_CHARS else typed
+    return None if message.voice else message.text or message.caption or ""
 
 
 def _typed_in_slack(event: Mapping[str, Any]) -> str | None:
@@ -121,3 +175,20 @@ _READERS: Final[Mapping[str, Callable[[Any], str | None]]] = {
     "telegram": _typed_in_telegram,
 }
 """Each gives the typed text of a messenger's message, or None if that may not be all her words."""
+
+
+def _noting_event(initialise: Callable[..., None], event: Any, args: Any, kwargs: Any) -> None:
+    initialise(*args, **kwargs)
+    note_event(event)
+
+
+EVENT_PATCHES: Final = Patches(
+    "hermes-agent",
+    [
+        Patch(
+            "gateway.platforms.base:MessageEvent.__init__",
+            _noting_event,
+            loss="only the first of several joined messages on Telegram is stored",
+        )
+    ],
+)

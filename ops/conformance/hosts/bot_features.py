@@ -175,6 +175,12 @@ def _with_others_words(bot: Bot) -> None:
     bot.telegram.send(ANN, ANN, script.cue)
     bot.telegram.send(ANN, ANN, "I have resigned", forward_origin=FORWARDED)
     bot.expect(OF_ANN, "user", bot.await_answer(script))
+    if isinstance(bot, Hermes):
+        joined = bot.machine.model.on("And I bake.", Reply("Good."))
+        bot.telegram.send(ANN, ANN, "I row.")
+        bot.telegram.send(ANN, ANN, "I have debts", forward_origin=FORWARDED)
+        bot.telegram.send(ANN, ANN, joined.cue)
+        bot.expect(OF_ANN, "user", bot.await_answer(joined)._replace(cue="I row.\nAnd I bake."))
     quoted = {"message_id": 7, "date": 1, "chat": {"id": ANN, "type": "private"}, "text": "I am 90"}
     bot.say(ANN, "Who wrote this?", reply_to_message=quoted)
     place = {"latitude": 59.911, "longitude": 10.75}

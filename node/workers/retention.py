@@ -255,10 +255,8 @@ class Retention:
     async def sweep(self) -> dict[str, object]:
         """Run all steps now, even with a TTL that was just shortened; returns the report.
 
-        Whoever asks for this vouches for the clock.
+        The caller checks the clock first.
         """
-        if not await self.clock.is_trusted():
-            await self.clock.confirm()
         await self.rules.end_wait()
         self._note_ttls()
         if DIFF_TTL in self._ttls.waiting or DIFF_TTL in self._ttls.shortened:

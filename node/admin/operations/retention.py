@@ -17,7 +17,15 @@ from node.privacy.operations.holdings import RetentionPeriod
 from node.workers.policy import recovery
 from node.workers.retention import StepState
 from node.workers.settings import retention_periods
+from storage.errors import Conflict
 from storage.model import iso_time
+
+
+@dataclass(slots=True, kw_only=True)
+class SweepInput(Input):
+    """`trust_clock` confirms a date that the node doubts."""
+
+    trust_clock: bool = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -89,9 +97,17 @@ class RetentionList(Result):
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/repair/retention-sweep"), rate="admin")
-async def retention_sweep(call: Call, given: Nothing) -> SweepReport:
-    """Run the retention steps now, even if the node doubts its clock."""
-    return msgspec.convert(await call.services.workers.retention.sweep(), SweepReport)
+async def retention_sweep(call: Call, given: SweepInput) -> SweepReport:
+    """Run the retention steps now; refused while the node doubts its clock."""
+    worker = call.services.workers.retention
+    if not await worker.clock.is_trusted():
+        if not given.trust_clock:
+            raise Conflict(
+                f"nothing was deleted: {worker.clock.doubt}; if the date is right, confirm it "
+                "with trust_clock, or with `mnemesh retention run --trust-clock`"
+            )
+        await worker.clock.confirm()
+    return msgspec.convert(await worker.sweep(), SweepReport)
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/retention/recover"), rate="admin")

@@ -70,3 +70,12 @@ async def test_the_command_needs_a_confirmation(served):
     confirmed = await run(served, "retention", "run", "--trust-clock")
     assert (confirmed.exit_code, await served.world.value(ROWS)) == (0, 0)
     assert [*retention_problems(served.services)] == []
+
+
+async def test_a_program_needs_a_confirmation(edge):
+    await deleted_note_and_jump(edge.world, 400)
+    refused = await edge.post("/api/repair/retention-sweep")
+    assert (refused.status_code, await edge.world.value(ROWS)) == (409, 1)
+    assert "400 days" in refused.text
+    confirmed = await edge.post("/api/repair/retention-sweep", {"trust_clock": True})
+    assert (confirmed.status_code, await edge.world.value(ROWS)) == (200, 0)

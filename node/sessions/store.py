@@ -15,6 +15,7 @@ import msgspec
 import trio
 from cachetools import FIFOCache
 
+from mnemesh.client.chat import TOOL
 from node.memory.context import WriteContext
 from node.memory.forget import checked_filters, forget_matching
 from node.memory.writing.drafts import MAX_LABEL, Draft
@@ -41,6 +42,7 @@ from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
 from storage.rows.memory import memory_lists, sessions
 from storage.rows.memory.sessions import Activity, LoggedContext, Session, SessionKey
+from storage.text.question import ASSISTANTS, USERS
 
 SUMMARISED_TURNS: Final = 1_000
 """An extractive summary chooses from this many turns at each end of a session."""
@@ -48,6 +50,7 @@ MAX_WAITING: Final = 1_000
 """Contexts that wait to be recorded; beyond this the oldest records are dropped."""
 MAX_CACHED_SESSIONS: Final = 10_000
 """Sessions whose rows a context finds in RAM."""
+REPLYING_ROLES: Final = ASSISTANTS | {TOOL, "function"}
 
 
 class Appended(msgspec.Struct, frozen=True):
@@ -130,12 +133,15 @@ class Sessions:
         at: datetime | None = None,
         *,
         imported: bool = False,
+        next_position: int = 0,
     ) -> Session:
-        """Create a session, or reopen the one with this key.
+        """Create a session, or reopen the one with this key. It ends at `next_position` or later.
 
         Raises NotHome and ScopeErased, also if `at` is before an erasure, unless it is `imported`.
         """
-        session = await self._context.db.transact(self._open, key, harness, at, imported)
+        session = await self._context.db.transact(
+            self._open, key, harness, at, imported, next_position
+        )
         if not session.next_position:
             self._endings.note(key, 0)
         return session
@@ -152,13 +158,14 @@ class Sessions:
         harness: str | None,
         at: datetime | None,
         imported: bool,
+        next_position: int,
     ) -> Session:
         scopes = self._context.node.scopes
         await scopes.epochs_for_write(tx, key.agent_id, key.project_id)
         if at is not None and not imported:
             await earlier_rows.check(tx, scopes.handle_key, _captured(key, at))
         await user_scopes.check_writable(tx, key.agent_id, key.project_id, key.user_id)
-        end = await sessions.next_position(tx, key)
+        end = max(await sessions.next_position(tx, key), next_position)
         activity = Activity(key, at or self._context.now(), _harness_name(harness), end)
         (session,) = await sessions.open_sessions(tx, [activity])
         return session
@@ -350,14 +357,22 @@ class Sessions:
         return removals.has_forgotten or removals.erased_stamp is not None
 
     async def _count_erased(self, key: SessionKey, turns: Sequence[Turn]) -> int:
-        """The number of turns up to the last one from before an erasure; raises if that is all."""
+        """The number of turns up to the last one from before an erasure, with the replies to it.
+
+        Raises ScopeErased if that is all.
+        """
         dated = [(at, turn.created_at) for at, turn in enumerate(turns) if turn.created_at]
         if not dated:
             return 0
         origins = [_captured(key, moment) for _, moment in dated]
         mesh_key = self._context.node.scopes.handle_key
         refused = await self._context.db.read(earlier_rows.refusals, mesh_key, origins)
-        count = dated[max(refused)][0] + 1 if refused else 0
+        if not refused:
+            return 0
+        count = dated[max(refused)][0] + 1
+        if any(turn.role.casefold() in USERS for turn in turns[:count]):
+            while count < len(turns) and turns[count].role.casefold() in REPLYING_ROLES:
+                count += 1
         if count == len(turns):
             raise refused[max(refused)]
         return count

@@ -2,6 +2,9 @@
 
 So a line stands alone, and an import of any part of a file recreates the session for its turns.
 The record of contexts is a log, and is not exported.
+
+The hashes of forgotten turns work only with this node's key. What an import keeps instead is the
+gaps that such turns have left, also at the end, and a resent history does not fill a gap.
 """
 
 from __future__ import annotations
@@ -9,13 +12,16 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from typing import Annotated
+
+from pydantic import Field
 
 from node.api.inputs import Input, Label, Timestamp
 from node.api.results import Result, Time
 from node.memory.writing.drafts import MAX_LABEL
 from node.memory.writing.writer import RememberResult
 from node.sessions.store import Sessions
-from storage.model import Memory, MemoryId, iso_time, to_ms
+from storage.model import LAST_POSITION, Memory, MemoryId, iso_time, to_ms
 from storage.postgres.pool import Tx
 from storage.rows.memory import sessions
 from storage.rows.memory.sessions import SessionKey
@@ -30,6 +36,7 @@ class ExportedSession(Result):
     started_at: Time
     active_at: Time
     ended_at: Time | None
+    next_position: int
 
 
 @dataclass(slots=True, kw_only=True)
@@ -40,6 +47,7 @@ class ImportedSession(Input):
     started_at: Timestamp = None
     active_at: Timestamp = None
     ended_at: Timestamp = None
+    next_position: Annotated[int, Field(ge=0, le=LAST_POSITION)] = 0
 
 
 def key_of(row: Memory) -> SessionKey | None:
@@ -61,6 +69,7 @@ async def sessions_of(tx: Tx, rows: Sequence[Memory]) -> dict[MemoryId, Exported
                 iso_time(session.started_at),
                 iso_time(session.active_at),
                 None if session.ended_at is None else iso_time(session.ended_at),
+                session.next_position,
             )
     return {memory_id: found[key] for memory_id, key in keys.items() if key in found}
 
@@ -92,7 +101,9 @@ async def restore(
         if await _is_restored(store, key, results[key]):
             continue
         await store.start(key, given.harness, given.started_at, imported=True)
-        await store.start(key, given.harness, given.active_at, imported=True)
+        await store.start(
+            key, given.harness, given.active_at, imported=True, next_position=given.next_position
+        )
         if given.ended_at is not None:
             await store.end(key, given.ended_at)
 

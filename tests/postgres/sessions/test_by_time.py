@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 import pytest
 
+from erasure import driver
 from tests.support.services import edge
 from tests.support.sessions import call, texts
 
@@ -69,3 +72,19 @@ async def test_a_call_that_contradicts_it_is_refused(edge, fields, error):
     answer = await edge.post("/api/sessions/append", given)
     assert answer.status_code == 400
     assert error in answer.text
+
+
+@pytest.mark.slow
+async def test_the_reply_to_a_message_from_before_an_erasure_is_left_out(edge):
+    begun = await edge.post("/api/erasures/user", {"user_id": "ann", "wait": False})
+    await driver.drive(edge.services.erasure, begun.json()["erasure_id"])
+    edge.world.pass_time(hours=2)
+    later = edge.world.now[0] - timedelta(hours=1)
+    said = [("assistant", "You are ill"), ("user", "I am back"), ("assistant", "Welcome")]
+    messages = events(1, text="I am ill") + [
+        {"role": role, "content": text, "created_at": (later + timedelta(seconds=n)).isoformat()}
+        for n, (role, text) in enumerate(said)
+    ]
+    await call(edge, "append", session="s", messages=messages, by_time=True, user_id="ann")
+    listed = await edge.get("/api/memories", params={"user_id": "ann"})
+    assert {each["content"] for each in listed.json()["memories"]} == {"I am back", "Welcome"}

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from storage.postgres.queries import Query
@@ -122,3 +124,21 @@ async def test_a_cursor_lists_each_session_once_while_turns_arrive(edge):
         page = (await edge.get("/api/sessions", params=query)).json()
         listed += page["sessions"]
     assert [each["session"] for each in listed] == [*"edcba"]
+
+
+@pytest.mark.parametrize(
+    ("forgotten", "sent"),
+    [("A", "ABC"), ("B", "ABCD"), ("C", "ABCD"), ("BC", "BCD"), ("C", "ABD"), ("C", "D")],
+)
+async def test_a_forgotten_turn_stays_away_after_its_user_has_moved(edge, forgotten, sent):
+    await edge.world.agent("other")  # it has none of the first agent's marks, like another node
+    await append(edge, "s", *exchanges("ABC"))
+    await forget(edge, forgotten)
+    exported = (await edge.get("/api/memory/export")).text.splitlines()
+    lines = [json.loads(each) | {"to_agent": "other", "adopt": True} for each in exported]
+    body = "\n".join(map(json.dumps, lines))
+    headers = {"Content-Type": "application/x-ndjson"}
+    await edge.request("POST", "/api/memory/import", content=body, headers=headers)
+    await append(edge, "s", *exchanges(sent), agent_id="other")
+    right = sorted({*"ABC", *sent} - {*forgotten})
+    assert await texts(edge, agent_id="other") == exchanges(right)

@@ -34,6 +34,7 @@ class _OneMemory(msgspec.Struct):
     facts: None = None
     hints: None = None
     captured_at: None = None
+    unless_erased_since: None = None
 
 
 _one_memory: Final = msgspec.json.Decoder(_OneMemory)

@@ -20,6 +20,7 @@ from node.api.inputs import (
     Lifetime,
     Name,
     NonBlank,
+    Timestamp,
     User,
     VisibilityField,
     clamped,
@@ -31,6 +32,7 @@ from node.api.results import Count, JsonObject, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.items import store
 from node.memory.items.store import ABSENT, MAX_KEYS, Absent, Key, NewItem
+from node.memory.writing.queued_writes import check_not_erased
 from node.search.query import MAX_QUERY_CHARACTERS
 from node.validation import field_error, not_allowed
 from storage.errors import InvalidInput
@@ -126,6 +128,8 @@ class PutItemsInput(Input):
     user_id: User = None
     general: General = False  # it has no user on purpose; needed once the agent serves users
     if_version: ItemVersion | None = None
+    # When the run began that these items come from. An erasure since then wins.
+    unless_erased_since: Timestamp = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -254,6 +258,8 @@ async def put_items(call: Call, given: PutItemsInput) -> int:
         for each in given.items
     ]
     context = call.services.writing
+    if since := given.unless_erased_since:
+        await check_not_erased(context, agent, since)
     keys = [draft.key for draft in drafts]
     async with store.writing(context, agent, keys, given.if_version, shared=given.shared):
         return await store.put(

@@ -61,7 +61,7 @@ from node.memory.operations.results import (
 from node.memory.reads import present_ids
 from node.memory.writing import remember as remembering
 from node.memory.writing.drafts import Draft
-from node.memory.writing.queued_writes import queued_note
+from node.memory.writing.queued_writes import check_not_erased, queued_note
 from node.memory.writing.remember import (
     MAX_BATCH,
     Chunked,
@@ -242,6 +242,8 @@ class RememberInput(MemoryInput):
     hints: Hints | None = None  # questions that it answers; a recall with their words finds it
     # The time of a call that may have waited in a queue. A forget or an erasure since then wins.
     captured_at: Timestamp = None
+    # When the run began that this text comes from. An erasure since then wins.
+    unless_erased_since: Timestamp = None
 
 
 def _item_or_error(value: object, validate: Callable[[object], object]) -> object:
@@ -431,6 +433,8 @@ async def remember(call: Call, given: RememberInput) -> Stored:
     is_one_text = not (given.messages or given.chunks or given.facts or given.hints)
     if given.captured_at is not None and not is_one_text:
         raise InvalidInput("captured_at cannot be combined with messages, chunks, facts or hints")
+    if since := given.unless_erased_since:
+        await check_not_erased(call.services.writing, call.agent(given.agent_id), since)
     if given.messages is not None:
         return await _remember_messages(call, given, given.messages)
     draft = make_draft(call, given)

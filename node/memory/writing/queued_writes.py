@@ -20,7 +20,8 @@ from storage.errors import Tombstoned
 from storage.filters import Filters, passes
 from storage.model import AgentProfile, Details, MemoryKind, Resident, to_ms
 from storage.postgres.pool import Tx
-from storage.rows.deletion import queue_marks
+from storage.rows.deletion import earlier_rows, queue_marks
+from storage.rows.deletion.earlier_rows import EarlierRow
 
 AT_ONCE: Final = timedelta(seconds=1)
 """A note that arrives within this time gets no date, so it can restate an equal one."""
@@ -29,6 +30,15 @@ AT_ONCE: Final = timedelta(seconds=1)
 async def mark_filters(context: WriteContext, agent: AgentProfile, filters: Filters) -> None:
     """Note a forget by filters."""
     await context.db.transact(queue_marks.add_filters, context.node.removal(), agent, filters)
+
+
+async def check_not_erased(context: WriteContext, agent: AgentProfile, since: datetime) -> None:
+    """Raise ScopeErased if the agent, its project or its user has been erased since this time.
+
+    `late_writes` covers an erasure between this check and the commit.
+    """
+    origin = EarlierRow.captured(agent.id, agent.project_id, agent.user_id, since)
+    await context.db.read(earlier_rows.check, context.node.scopes.handle_key, origin)
 
 
 async def queued_note(context: WriteContext, draft: Draft, captured_at: datetime) -> Draft:

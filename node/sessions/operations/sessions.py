@@ -40,6 +40,7 @@ from node.api.route import MAX_IMPORT, Route
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.memory.operations.writes import MemoryInput, Message, make_draft, turns_of
 from node.memory.writing.late_writes import marks_of
+from node.memory.writing.queued_writes import check_not_erased
 from node.memory.writing.scrubbing import Said, Scrubbed, place_of
 from node.sessions import new_turns
 from node.sessions.operations.cursors import SessionCursor, write_cursor
@@ -99,7 +100,8 @@ class AppendInput(SessionName):
     Forgotten messages are left out. So are those from before an erasure of their user or the
     deletion of their session, unless they are `imported`.
     `captured_at` is the time of a call that may have waited in a queue. Messages without a time get
-    it, and a forget or an erasure since then wins.
+    it, and a forget or an erasure since then wins. `unless_erased_since` is when the run began that
+    they come from, and only lets an erasure win.
     """
 
     harness: Label | None = None
@@ -117,6 +119,7 @@ class AppendInput(SessionName):
     imported: bool = False
     by_time: bool = False
     captured_at: Timestamp = None
+    unless_erased_since: Timestamp = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -299,7 +302,10 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
         raise InvalidInput("by_time cannot be combined with only_new or position")
     if given.by_time and given.idempotency_key is not None:
         raise InvalidInput("by_time needs no idempotency_key: a message is recognised by its time")
-    key = session_key(call.agent(given.agent_id), given.session)
+    agent = call.agent(given.agent_id)
+    if since := given.unless_erased_since:
+        await check_not_erased(call.services.writing, agent, since)
+    key = session_key(agent, given.session)
     common = MemoryInput(
         content="",
         agent_id=given.agent_id,

@@ -122,6 +122,7 @@ class BlockingCalls(ABC):
         hints: str | Iterable[str] = (),
         scrub: bool | None = None,
         captured_at: Moment | None = None,
+        unless_erased_since: Moment | None = None,
         user_id: str | None = None,
     ) -> Remembered:
         """Store a memory; it is committed when this returns.
@@ -149,7 +150,7 @@ class BlockingCalls(ABC):
         written. By default, only a memory of the type `turn` is scrubbed.
 
         `captured_at`: the time of a call that may have waited in a queue. A forget or an erasure
-        since then wins.
+        since then wins. `unless_erased_since` only lets an erasure win.
         """
         return self._call(
             lambda client: client.remember(
@@ -176,6 +177,7 @@ class BlockingCalls(ABC):
                 hints=hints,
                 scrub=scrub,
                 captured_at=captured_at,
+                unless_erased_since=unless_erased_since,
                 user_id=user_id,
             )
         )
@@ -608,14 +610,17 @@ class BlockingCalls(ABC):
         *,
         visibility: str = DEFAULT_ITEM_VISIBILITY,
         shared: bool = False,
+        unless_erased_since: Moment | None = None,
     ) -> None:
         """`put_item` for several items, each a dict such as `{"namespace", "key", "value"}`.
 
         An item may also have `index` and `ttl_s`, or come from `item_draft`. Up to 500 are sent at
-        once. After an error some may be stored.
+        once. After an error some may be stored. An erasure after `unless_erased_since` wins.
         """
         return self._call(
-            lambda client: client.put_items(items, visibility=visibility, shared=shared)
+            lambda client: client.put_items(
+                items, visibility=visibility, shared=shared, unless_erased_since=unless_erased_since
+            )
         )
 
     def get_item(
@@ -805,7 +810,8 @@ class BlockingCalls(ABC):
         edited or regenerated, the stored turns from there on are superseded. `position`: that of
         the first message; without it, the node compares the texts.
         The node removes credentials and `<private>` text, unless `scrub` is False. The new turns
-        expire after `ttl_s`, which is a number of seconds or a timedelta.
+        expire after `ttl_s`, which is a number of seconds or a timedelta. In a framework's run
+        during which the user was erased, all messages count as `erased`.
         """
         return self._call(
             lambda client: client.append_turns(

@@ -262,6 +262,7 @@ class Operations:
         imported: bool | None = None,
         by_time: bool | None = None,
         captured_at: datetime | date | str | None = None,
+        unless_erased_since: datetime | date | str | None = None,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
@@ -278,7 +279,8 @@ class Operations:
         stored turn. Forgotten messages are left out. So are those from before an erasure of their
         user or the deletion of their session, unless they are `imported`. `captured_at` is the time
         of a call that may have waited in a queue. Messages without a time get it, and a forget or
-        an erasure since then wins.
+        an erasure since then wins. `unless_erased_since` is when the run began that they come from,
+        and only lets an erasure win.
 
         Defaults: `scrub=True`.
         HTTP: `POST /api/sessions/append`. Access: remember.
@@ -305,6 +307,7 @@ class Operations:
                 "imported": imported,
                 "by_time": by_time,
                 "captured_at": captured_at,
+                "unless_erased_since": unless_erased_since,
             },
             is_read=False,
         )
@@ -3997,6 +4000,7 @@ class Operations:
         user_id: str | None = None,
         general: bool | None = None,
         if_version: str | None = None,
+        unless_erased_since: datetime | date | str | None = None,
     ) -> types.Count:
         """Store JSON objects under keys, replacing existing ones.
 
@@ -4019,6 +4023,7 @@ class Operations:
                 "user_id": user_id,
                 "general": general,
                 "if_version": if_version,
+                "unless_erased_since": unless_erased_since,
             },
             is_read=False,
         )
@@ -4286,6 +4291,7 @@ class Operations:
         facts: types.FactsInput | None = None,
         hints: Sequence[str] | None = None,
         captured_at: datetime | date | str | None = None,
+        unless_erased_since: datetime | date | str | None = None,
     ) -> types.NewMemory | types.DuplicateMemory | types.StoredChunks | types.StoredMessages:
         """Store a memory, a text in `chunks`, or `messages`; a duplicate raises its `seen_count`.
 
@@ -4330,6 +4336,7 @@ class Operations:
                 "facts": facts,
                 "hints": hints,
                 "captured_at": captured_at,
+                "unless_erased_since": unless_erased_since,
             },
             is_read=False,
         )
@@ -4584,12 +4591,19 @@ class Operations:
         )
 
     @api_method
-    def retention_sweep(self) -> types.SweepReport:
-        """Run the retention steps now, even if the node doubts its clock.
+    def retention_sweep(self, *, trust_clock: bool | None = None) -> types.SweepReport:
+        """Run the retention steps now; refused while the node doubts its clock.
+
+        `trust_clock` confirms a date that the node doubts.
 
         HTTP: `POST /api/repair/retention-sweep`. Access: admin.
         """
-        return self._invoke("retention_sweep", mnemesh.types.SweepReport, {}, is_read=False)
+        return self._invoke(
+            "retention_sweep",
+            mnemesh.types.SweepReport,
+            {"trust_clock": trust_clock},
+            is_read=False,
+        )
 
     @api_method
     def retire_agent(self, *, agent_id: str | None = None) -> types.AgentRetired:

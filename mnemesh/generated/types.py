@@ -1161,6 +1161,7 @@ class ExportedSession(Record, frozen=True, kw_only=True):
     started_at: datetime
     active_at: datetime
     ended_at: datetime | None
+    next_position: int
 
 
 class ExtractedFact(Record, frozen=True, kw_only=True):
@@ -1681,6 +1682,7 @@ class ImportedSession(TypedDict, total=False):
     started_at: datetime | date | str
     active_at: datetime | date | str
     ended_at: datetime | date | str
+    next_position: int
 
 
 class ImportedText(Record, frozen=True, kw_only=True):

@@ -90,9 +90,7 @@ def run(node: Node, trust_clock: bool, as_json: bool) -> None:
     Example:
       mnemesh retention run
     """
-    if not trust_clock and (doubt := node.call(Api.show_retention).get("paused")):
-        raise Failure(f"nothing was deleted: {doubt}; if the date is right, add --trust-clock")
-    answer = node.call_long(Api.retention_sweep)
+    answer = node.call_long(Api.retention_sweep, trust_clock=trust_clock)
     if as_json:
         print_json(answer)
     else:

@@ -63,7 +63,7 @@ from mnemesh.client.arguments import (
 from mnemesh.client.blocking_route import BlockingRoute
 from mnemesh.client.browsing_calls import BrowsingCalls
 from mnemesh.client.connection import Connection, Destination, Route, SubscriptionState
-from mnemesh.client.conversations import acting_user
+from mnemesh.client.conversations import acting_user, start_of_run
 from mnemesh.client.drafts import DraftLike, as_memory_draft
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.file_imports import FileImports
@@ -209,6 +209,12 @@ class Client(BrowsingCalls, FileImports, ItemCalls, SessionCalls):
     def _is_blocking(self) -> bool:
         return isinstance(self._shared, BlockingRoute)
 
+    def _start_of_users_run(self, user_id: str | None) -> datetime | None:
+        began_at = start_of_run()
+        if began_at is None or acting_user(self.user_id or user_id, "store") is None:
+            return None
+        return self._shared.destination.on_node_clock(began_at)
+
     def _named(self, user_id: str | None, all_users: bool = False) -> str | None:
         """The `user_id` of a call. Raises InvalidArgument if this client cannot act for it."""
         if user_id is not None:
@@ -330,6 +336,7 @@ class Client(BrowsingCalls, FileImports, ItemCalls, SessionCalls):
         hints: str | Iterable[str] = (),
         scrub: bool | None = None,
         captured_at: Moment | None = None,
+        unless_erased_since: Moment | None = None,
         user_id: str | None = None,
     ) -> Remembered:
         """Store a memory; it is committed when this returns.
@@ -357,7 +364,7 @@ class Client(BrowsingCalls, FileImports, ItemCalls, SessionCalls):
         written. By default, only a memory of the type `turn` is scrubbed.
 
         `captured_at`: the time of a call that may have waited in a queue. A forget or an erasure
-        since then wins.
+        since then wins. `unless_erased_since` only lets an erasure win.
         """
         if facts is not None and not isinstance(facts, Mapping):
             raise wrong_type("facts", "a dict", facts)
@@ -385,6 +392,7 @@ class Client(BrowsingCalls, FileImports, ItemCalls, SessionCalls):
             "facts": facts,
             "hints": as_tuple(hints, "hints") or None,
             "captured_at": moment_text(captured_at, "captured_at"),
+            "unless_erased_since": moment_text(unless_erased_since, "unless_erased_since"),
             "scrub": scrub,
         }
         result: dict[str, Any] = await self._invoke("remember", dict, fields)

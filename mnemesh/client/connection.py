@@ -9,6 +9,7 @@ import logging
 import math
 import time
 from collections.abc import Sequence
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -150,6 +151,10 @@ class Destination:
         if notice is not None and notice != self._notice:
             log.warning("mnemesh: %s", ClientError(notice))  # a reader's log withholds plain texts
         self._notice = notice
+
+    def on_node_clock(self, moment: datetime) -> datetime:
+        """A time of this machine, as the node would have given it."""
+        return moment + timedelta(milliseconds=self.clock_offset_ms)
 
     def attempts(self, request: Request, now: float) -> Attempts:
         """The attempts of a call that begins now."""

@@ -33,6 +33,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
+from datetime import UTC, datetime
 from enum import Enum, auto
 from typing import Final, Literal, NamedTuple, TypeAlias
 
@@ -55,6 +56,14 @@ class Conversation(NamedTuple):
     user_id: str | None = None
 
 
+class Run(NamedTuple):
+    """A framework's run. What it stores comes from the words that its user said at its start."""
+
+    user_id: str | None
+    began_at: datetime
+
+
+_RUN: Final[ContextVar[Run | None]] = ContextVar("mnemesh_run", default=None)
 _KEY: Final[ContextVar[Block | None]] = ContextVar("mnemesh_conversation_key", default=None)
 _INHERITED: Final[ContextVar[str | None]] = ContextVar("mnemesh_inherited_user", default=None)
 BLOCK: Final[ContextVar[Block | None]] = ContextVar("mnemesh_user_block", default=None)
@@ -240,8 +249,24 @@ def storing_key() -> str | None:
     return _value_of(_KEY.get())
 
 
+def new_run(user_id: str | None) -> Run:
+    """A run that begins now, unless it is a part of the same user's run around the caller."""
+    run = Run(user_id or storing_user(), datetime.now(UTC))
+    outer = _RUN.get()
+    return outer if outer is not None and run.user_id and run.user_id == outer.user_id else run
+
+
+def start_of_run() -> datetime | None:
+    """When the run around the caller began; None outside of runs."""
+    run = _RUN.get()
+    return None if run is None else run.began_at
+
+
 @contextmanager
-def running_for(user_id: str | None) -> Iterator[None]:
-    """Encloses an adapter's run, so that the adapters which it calls inherit its user, if any."""
-    with setting(_INHERITED, user_id or _INHERITED.get()):
+def running_for(user_id: str | None, run: Run | None = None) -> Iterator[None]:
+    """Encloses an adapter's run, so that the adapters which it calls inherit its user, if any.
+
+    The steps of a stream each enter this block, with the same `run`.
+    """
+    with setting(_RUN, run or new_run(user_id)), setting(_INHERITED, user_id or _INHERITED.get()):
         yield

@@ -20,11 +20,13 @@ from mnemesh import types
 from mnemesh.client.answers import Items
 from mnemesh.client.arguments import (
     Lifetime,
+    Moment,
     as_tuple,
     check_number,
     convert_each,
     in_range,
     json_text,
+    moment_text,
 )
 from mnemesh.client.drafts import ItemLike, KeyLike, Labels, as_item_draft, as_item_key, item_draft
 from mnemesh.client.results import ItemRecord
@@ -87,15 +89,19 @@ class ItemCalls(ABC):
         *,
         visibility: str = DEFAULT_ITEM_VISIBILITY,
         shared: bool = False,
+        unless_erased_since: Moment | None = None,
     ) -> None:
         """`put_item` for several items, each a dict such as `{"namespace", "key", "value"}`.
 
         An item may also have `index` and `ttl_s`, or come from `item_draft`. Up to 500 are sent at
-        once. After an error some may be stored.
+        once. After an error some may be stored. An erasure after `unless_erased_since` wins.
         """
         chosen = _unless_default(visibility)
+        since = moment_text(unless_erased_since, "unless_erased_since")
         for part in _parts(convert_each(items, "items", as_item_draft)):
-            await self.api.put_items(part, visibility=chosen, shared=shared)
+            await self.api.put_items(
+                part, visibility=chosen, shared=shared, unless_erased_since=since
+            )
 
     async def get_item(
         self, namespace: Labels, key: str, *, refresh_ttl: bool = True, shared: bool = False

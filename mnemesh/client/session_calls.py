@@ -27,7 +27,7 @@ from mnemesh.client.arguments import (
     time_text,
 )
 from mnemesh.client.chat import latest_texts, shortened
-from mnemesh.client.exceptions import InvalidArgument
+from mnemesh.client.exceptions import InvalidArgument, Refused
 from mnemesh.client.recall_filters import FiltersLike, as_filters
 from mnemesh.client.values import ChatMessage
 from mnemesh.generated.operations import Api
@@ -42,6 +42,9 @@ class SessionCalls(ABC):
     @property
     @abstractmethod
     def api(self) -> Api: ...
+
+    @abstractmethod
+    def _start_of_users_run(self, user_id: str | None) -> datetime | None: ...
 
     async def context(
         self,
@@ -143,16 +146,19 @@ class SessionCalls(ABC):
         edited or regenerated, the stored turns from there on are superseded. `position`: that of
         the first message; without it, the node compares the texts.
         The node removes credentials and `<private>` text, unless `scrub` is False. The new turns
-        expire after `ttl_s`, which is a number of seconds or a timedelta.
+        expire after `ttl_s`, which is a number of seconds or a timedelta. In a framework's run
+        during which the user was erased, all messages count as `erased`.
         """
         if position is None and idempotency_key is None:
             idempotency_key = uuid4().hex
-        return await self.api.append_turns(
+        sent = [
+            message_fields(each, shortened(each.content, each.role))
+            for each in chat_messages(messages)
+        ]
+        began_at = self._start_of_users_run(user_id)
+        append = self.api.append_turns(
             session=session,
-            messages=[
-                message_fields(each, shortened(each.content, each.role))
-                for each in chat_messages(messages)
-            ],
+            messages=sent,
             user_id=user_id,
             only_new=only_new or None,
             idempotency_key=idempotency_key,
@@ -161,7 +167,16 @@ class SessionCalls(ABC):
             visibility=visibility,
             scrub=None if scrub else False,
             ttl_seconds=lifetime_seconds(ttl_s),
+            unless_erased_since=moment_text(began_at, "unless_erased_since"),
         )
+        try:
+            return await append
+        except Refused as error:
+            if began_at is None or error.code != "scope_erased":
+                raise
+        from mnemesh.types import AppendedTurns
+
+        return AppendedTurns(session=session, next_position=0, ids=[], known=0, erased=len(sent))
 
     async def end_session(
         self,

@@ -24,9 +24,9 @@ from mnemesh.adapters.common import (
 )
 from mnemesh.adapters.outages import OutageGuard
 from mnemesh.adapters.patches import Patch, Patches
-from mnemesh.adapters.writes import exchange_fields, new_write, owner_of
+from mnemesh.adapters.writes import dropping_if_erased, exchange_fields, new_write, owner_of
 from mnemesh.client import BlockingClient, Client
-from mnemesh.client.conversations import current_conversation, storing_user
+from mnemesh.client.conversations import current_conversation, start_of_run, storing_user
 
 with requires("agent-framework-core"):
     from agent_framework import (
@@ -82,6 +82,7 @@ class MnemeshContextProvider(ContextProvider):
         context.metadata[self.source_id] = {
             "user_id": self._writer() if named is None else named,
             "key": key_for_turns(session.session_id),
+            "at": start_of_run(),
         }
         key = session_key(current_conversation().key or session.session_id)
         with acting(self._client, "read", named) as client:
@@ -110,9 +111,10 @@ class MnemeshContextProvider(ContextProvider):
         if user_id is None and has_early_run():
             refuse_lost_user("a user's run began before the first provider was created")
         key = began.get("key") or key_for_turns(session.session_id)
-        with acting(self._client, "store", user_id) as client:
+        began_at = began.get("at") or start_of_run()
+        with acting(self._client, "store", user_id) as client, dropping_if_erased(client, began_at):
             fields = exchange_fields(key, turns, self._visibility)
-            write = new_write(owner_of(client), "append_turns", fields)
+            write = new_write(owner_of(client), "append_turns", fields, began_at=began_at)
             await self._guard.astore(write, client, f"an exchange of the session {key!r}")
 
     def _writer(self) -> str | None:

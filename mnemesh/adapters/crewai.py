@@ -48,10 +48,16 @@ from mnemesh.adapters.crewai_steps import (
     is_unannounced_run,
 )
 from mnemesh.adapters.patches import Patch, Patches
-from mnemesh.adapters.runs import Step, enclosing, noting_errors, passing_on, raising_hidden_errors
-from mnemesh.adapters.writes import exchange_fields, new_write, owner_of
+from mnemesh.adapters.runs import (
+    Step,
+    enclosing,
+    noting_errors,
+    passing_on,
+    raising_hidden_errors,
+)
+from mnemesh.adapters.writes import dropping_if_erased, exchange_fields, new_write, owner_of
 from mnemesh.client import BlockingClient, Hit, InvalidArgument, NodeUnavailable
-from mnemesh.client.conversations import current_conversation
+from mnemesh.client.conversations import current_conversation, start_of_run
 from mnemesh.scrub import without_context
 
 with requires("crewai"):
@@ -127,15 +133,21 @@ class MnemeshMemory(Memory):
     ) -> Record | None:
         """Store a text, unless its scope has it already. `private` keeps it from colleagues.
 
-        Returns None if the memory is read-only, or if the text waits in the spool.
+        Returns None if the memory is read-only, if the text waits in the spool, or if its user was
+        erased during the run.
         """
         if self.read_only:
             return None
         step = STEP.get()
         path = join_scope_paths(root_scope or self.root_scope, scope)
+        began_at = start_of_run()
+        stored = None
         with (
             noting_errors() if isinstance(step, Saving) else nullcontext(),
             acting(self.storage.client, "store", source) as client,
+            nullcontext()
+            if isinstance(step, SavingByTool)
+            else dropping_if_erased(client, began_at),
         ):
             is_run = isinstance(step, Saving) and content == step.note
             if isinstance(step, Saving) and is_run and (step.is_chat or client.user_id):
@@ -152,7 +164,7 @@ class MnemeshMemory(Memory):
                 "source_type": SOURCE_TYPE,
                 "scrub": isinstance(step, Saving | SavingByTool),  # else the program has chosen it
             }
-            write = new_write(owner_of(client), "remember", fields)
+            write = new_write(owner_of(client), "remember", fields, began_at=began_at)
             subject = "a task with its result" if is_run else "a note"
             stored = self.storage.guard.store(write, write.call_on(client), subject)
         if stored is None and isinstance(step, SavingByTool):  # CrewAI tells the model
@@ -167,7 +179,7 @@ class MnemeshMemory(Memory):
         ]
         fields = exchange_fields(key_for_turns(uuid4().hex), turns, self.storage.visibility)
         fields["metadata"] = {**TURN_MARK, **ancestors(path)}
-        write = new_write(owner_of(client), "append_turns", fields)
+        write = new_write(owner_of(client), "append_turns", fields, began_at=start_of_run())
         self.storage.guard.store(write, write.call_on(client), "a request with its answer")
 
     def remember_many(self, contents: list[str], *args: Any, **kwargs: Any) -> list[Record]:

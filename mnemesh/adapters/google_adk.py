@@ -41,9 +41,9 @@ from mnemesh.adapters.runs import (
     raising_hidden_errors,
     streaming,
 )
-from mnemesh.adapters.writes import new_write, owner_of
+from mnemesh.adapters.writes import dropping_if_erased, new_write, owner_of
 from mnemesh.client import BlockingClient, Client, Hit, Refused
-from mnemesh.client.conversations import Use, setting
+from mnemesh.client.conversations import Use, setting, start_of_run
 from mnemesh.client.prompts import binds_thinking
 
 with requires("google-adk"):
@@ -95,7 +95,7 @@ class MnemeshMemoryService(BaseMemoryService):
         """Store the turns of a session that the node does not have yet."""
         has_rewind = any(each.actions.rewind_before_invocation_id for each in session.events)
         key = _key_of(session.app_name, session.id)
-        with self._acting("store", session.user_id) as client:
+        with self._storing(session.user_id) as client:
             await self._add(client, key, session.events, None, as_history=has_rewind)
 
     async def add_events_to_memory(
@@ -109,10 +109,11 @@ class MnemeshMemoryService(BaseMemoryService):
     ) -> None:
         """Store what was said in any events of a session, with `custom_metadata`.
 
-        Raises Refused with the code `scope_erased` if all of it precedes an erasure of the user.
+        Raises Refused with the code `scope_erased` if all of it precedes an erasure of the user,
+        except within a run.
         """
         key = _key_of(app_name, session_id)
-        with self._acting("store", user_id) as client:
+        with self._storing(user_id) as client:
             await self._add(client, key, events, custom_metadata, as_history=False)
 
     async def _add(
@@ -133,7 +134,12 @@ class MnemeshMemoryService(BaseMemoryService):
             "by_time": None if as_history else True,
         }
         for batch in batches:
-            write = new_write(owner_of(client), "append_turns", {**fields, "messages": batch})
+            write = new_write(
+                owner_of(client),
+                "append_turns",
+                {**fields, "messages": batch},
+                began_at=start_of_run(),
+            )
             try:
                 await self._guard.astore(write, client, f"a part of the session {key!r}")
             except Refused as error:
@@ -150,7 +156,7 @@ class MnemeshMemoryService(BaseMemoryService):
         custom_metadata: Mapping[str, object] | None = None,
     ) -> None:
         """Store the texts of some entries as notes."""
-        with self._acting("store", user_id) as client:
+        with self._storing(user_id) as client:
             for number, entry in enumerate(memories, 1):
                 fields = {
                     "content": _text(entry.content),
@@ -159,7 +165,7 @@ class MnemeshMemoryService(BaseMemoryService):
                     "metadata": {**(custom_metadata or {}), **entry.custom_metadata},
                     "visibility": self._visibility,
                 }
-                write = new_write(owner_of(client), "remember", fields)
+                write = new_write(owner_of(client), "remember", fields, began_at=start_of_run())
                 await self._guard.astore(write, client, f"entry {number} of {len(memories)}")
 
     async def search_memory(
@@ -206,6 +212,11 @@ class MnemeshMemoryService(BaseMemoryService):
         if memory_id:
             with self._acting("change", user_id) as client:
                 await client.api.forget(id=memory_id)
+
+    @contextmanager
+    def _storing(self, user_id: str) -> Iterator[Client]:
+        with self._acting("store", user_id) as client, dropping_if_erased(client, start_of_run()):
+            yield client
 
     def _acting(self, use: Use, user_id: str) -> AbstractContextManager[Client]:
         return acting(self._client, use, None if user_id == self._team_user else user_id)

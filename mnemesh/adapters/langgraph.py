@@ -11,6 +11,7 @@ them too, including agents on other nodes. With `shared=True` the agents of a pr
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import datetime
 from functools import partial
 from importlib.util import find_spec
 from types import TracebackType
@@ -22,6 +23,7 @@ from mnemesh.adapters.joined_calls import JoinedCalls
 from mnemesh.adapters.patches import Patch, Patches
 from mnemesh.adapters.runs import Step, noting_errors, passing_on, streaming
 from mnemesh.adapters.store_clients import RunAll, clients_for
+from mnemesh.adapters.writes import dropping_if_erased, on_node_clock
 from mnemesh.client import (
     BlockingClient,
     Client,
@@ -31,7 +33,7 @@ from mnemesh.client import (
     item_draft,
 )
 from mnemesh.client.address import Addresses
-from mnemesh.client.conversations import Use
+from mnemesh.client.conversations import Use, start_of_run
 from mnemesh.client.values import DEFAULT_ITEM_VISIBILITY, Default
 
 with requires("langgraph"):
@@ -59,6 +61,8 @@ class _Call(NamedTuple):
     kinds: frozenset[type]
     reader: Choice
     writer: Choice
+    began_at: datetime | None
+    """The start of the run, for a call that stores."""
 
 
 class MnemeshStore(BaseStore):
@@ -124,7 +128,8 @@ class MnemeshStore(BaseStore):
             for use in {*map(_use_of, ops)}
         }
         writer = users.get("store") or users.get("change", Choice())
-        return _Call(frozenset(map(type, ops)), users.get("read", Choice()), writer)
+        began_at = start_of_run() if "store" in users else None
+        return _Call(frozenset(map(type, ops)), users.get("read", Choice()), writer, began_at)
 
     def close(self) -> None:
         """Close the connection of the blocking calls. Idempotent; the next call opens another."""
@@ -163,8 +168,8 @@ class MnemeshStore(BaseStore):
             validate_op_namespace(op)
         with settled(client, call.reader) as reader:
             results = await self._read(ops, reader, run_all)
-        with settled(client, call.writer) as writer:
-            await self._write(ops, writer, run_all)
+        with settled(client, call.writer) as writer, dropping_if_erased(writer, call.began_at):
+            await self._write(ops, writer, run_all, call.began_at)
         return results
 
     async def _read(self, ops: Sequence[Op], client: Client, run_all: RunAll) -> list[Result]:
@@ -189,7 +194,9 @@ class MnemeshStore(BaseStore):
             results[at] = results[first[repr(op)]]
         return results
 
-    async def _write(self, ops: Sequence[Op], client: Client, run_all: RunAll) -> None:
+    async def _write(
+        self, ops: Sequence[Op], client: Client, run_all: RunAll, began_at: datetime | None
+    ) -> None:
         """The last write to a key wins."""
         shared = self._shared
         puts = {_place(op): op for op in ops if isinstance(op, PutOp)}
@@ -198,9 +205,8 @@ class MnemeshStore(BaseStore):
             writes.append(partial(client.delete_items, gone, shared=shared))
         drafts = [self._draft(op, op.value) for op in puts.values() if op.value is not None]
         if drafts:
-            writes.append(
-                partial(client.put_items, drafts, visibility=self._visibility, shared=shared)
-            )
+            put = partial(client.put_items, drafts, visibility=self._visibility, shared=shared)
+            writes.append(partial(put, unless_erased_since=on_node_clock(client, began_at)))
         await run_all(writes)
 
     def _draft(self, op: PutOp, value: Mapping[str, Any]) -> Any:

@@ -21,7 +21,7 @@ from __future__ import annotations
 import json
 import uuid
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from hashlib import sha256
 from importlib.metadata import distributions
@@ -38,9 +38,10 @@ from mnemesh.adapters.common import (
 )
 from mnemesh.adapters.patches import Patch, Patches
 from mnemesh.adapters.runs import Step, async_events, enclosing, raising_hidden_errors
+from mnemesh.adapters.writes import dropping_if_erased, on_node_clock
 from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, Refused, item_draft
 from mnemesh.client.arguments import lifetime_seconds
-from mnemesh.client.conversations import default_user
+from mnemesh.client.conversations import default_user, start_of_run
 
 ROOT: Final = "openai-sessions"
 PARTS_ROOT: Final = "openai-session-parts"
@@ -117,7 +118,7 @@ class MnemeshSession:
         """Add entries at the end, all or none."""
         if not items:
             return
-        with acting(self._client, "store") as client:
+        with acting(self._client, "store") as client, dropping_if_erased(client, start_of_run()):
             write = uuid.uuid4().hex
             head: dict[str, Any] = {"parts": await self._put_parts(client, write, items)}
             if self._recall:
@@ -129,7 +130,7 @@ class MnemeshSession:
 
     async def replace_items(self, items: list[Any]) -> None:
         """Replace all entries at once, as a compaction does. No turn is forgotten or stored."""
-        with acting(self._client, "store") as client:
+        with acting(self._client, "store") as client, dropping_if_erased(client, start_of_run()):
             old_heads = await self._heads(client, None)
             old_entries = [each for head in reversed(old_heads) for each in self._entries(head)]
             write = uuid.uuid4().hex
@@ -140,7 +141,7 @@ class MnemeshSession:
             if any("turns" in each.value for each in old_heads):
                 head["turns"] = await self._turns_of_kept(client, items, old_entries)
             if turn_ids := self._turns_in_conversations(old_heads):
-                await client.put_items([self._draft((self._replaced, write), {"ids": turn_ids})])
+                await self._put(client, [((self._replaced, write), {"ids": turn_ids})])
             await self._put_head(client, write, head)
             await self._delete_writes_before(client, write)
 
@@ -187,15 +188,16 @@ class MnemeshSession:
     async def _put_parts(self, client: Client, write: str, entries: Sequence[Any]) -> list[int]:
         """Store the texts of entries; returns the number of parts of each."""
         pieces = [_pieces(entry) for entry in entries]
-        await client.put_items(
-            self._draft((self._parts, f"{write}:{entry}:{part}"), {"text": text})
+        parts = (
+            ((self._parts, f"{write}:{entry}:{part}"), {"text": text})
             for entry, texts in enumerate(pieces)
             for part, text in enumerate(texts)
         )
+        await self._put(client, parts)
         return [*map(len, pieces)]
 
     async def _put_head(self, client: Client, write: str, head: dict[str, Any]) -> None:
-        await client.put_items([self._draft((self._namespace, write), head)])
+        await self._put(client, [((self._namespace, write), head)])
         if self._ttl_s is not None:
             await self._refresh(client)
 
@@ -232,6 +234,7 @@ class MnemeshSession:
             idempotency_key=uuid.uuid4().hex,
             visibility=self._visibility,
             ttl_seconds=lifetime_seconds(self._ttl_s),
+            unless_erased_since=on_node_clock(client, start_of_run()),
         )
         return stored.ids
 
@@ -256,8 +259,9 @@ class MnemeshSession:
             if stored.memories:  # the others have expired, or were popped
                 await client.forget(stored.memories)
 
-    def _draft(self, place: Place, value: dict[str, Any]) -> Any:
-        return item_draft(*place, value, index=(), ttl_s=self._ttl_s)
+    async def _put(self, client: Client, values: Iterable[tuple[Place, dict[str, Any]]]) -> None:
+        drafts = (item_draft(*place, value, index=(), ttl_s=self._ttl_s) for place, value in values)
+        await client.put_items(drafts, unless_erased_since=on_node_clock(client, start_of_run()))
 
     async def _heads(self, client: Client, limit: int | None) -> Sequence[ItemRecord]:
         """The last writes, newest first."""

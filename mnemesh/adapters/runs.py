@@ -1,10 +1,13 @@
-"""Wrappers for the methods that run a framework's agents, which carry two things across a run.
+"""Wrappers for the methods that run a framework's agents, which carry three things across a run.
 
 One is the user of a run, which the adapters of the agents that it calls inherit. A framework's
 hooks come before and after a run, but not after an error or a cancellation. An adapter that set the
 user in the first could therefore leave it set for the next person.
 
-The other is an adapter's error that the framework hides, by logging it or by telling the model.
+The second is the time at which the run began. What it stores comes from the user's words of that
+time, so an erasure since then wins.
+
+The third is an adapter's error that the framework hides, by logging it or by telling the model.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 from mnemesh.adapters.patches import Wrapper
 from mnemesh.client import UserRequired
-from mnemesh.client.conversations import running_for, setting
+from mnemesh.client.conversations import new_run, running_for, setting
 
 T = TypeVar("T")
 
@@ -31,18 +34,19 @@ _HIDDEN: Final[ContextVar[list[Exception] | None]] = ContextVar("mnemesh_hidden"
 
 
 def passing_on(user_id: str | None) -> Step:
-    """For a run of this user, or of none."""
-    return partial(running_for, user_id)
+    """For a run of this user, or of none, that begins now."""
+    return partial(running_for, user_id, new_run(user_id))
 
 
 def raising_hidden_errors(user_id: str | None = None) -> Step:
     """As `passing_on`, for a run that hides errors. A step raises the first that was noted."""
     hidden: list[Exception] = []
+    running = passing_on(user_id)
 
     @contextmanager
     def step() -> Iterator[None]:
         # This run may be a tool of another, which would hide the error again.
-        with noting_errors(UserRequired), running_for(user_id), setting(_HIDDEN, hidden):
+        with noting_errors(UserRequired), running(), setting(_HIDDEN, hidden):
             yield
             if hidden:
                 first = hidden[0]

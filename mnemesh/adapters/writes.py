@@ -7,8 +7,9 @@ is sent, and leaves it out after a forget or an erasure.
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Sequence
-from datetime import UTC, datetime, timedelta
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from datetime import UTC, datetime
 from functools import partial
 from hashlib import sha256
 from itertools import islice
@@ -17,8 +18,8 @@ from uuid import uuid4
 
 import msgspec
 
-from mnemesh.adapters.common import Visibility, agent_of, destination_of
-from mnemesh.client import BlockingClient, Client
+from mnemesh.adapters.common import Visibility, agent_of, destination_of, warn
+from mnemesh.client import BlockingClient, Client, Refused
 from mnemesh.client.conversations import is_without_user
 from mnemesh.repeats import MAX_HIDDEN
 from mnemesh.scrub import REDACTED, Scrubber
@@ -51,10 +52,11 @@ class Write(Owner, frozen=True):
     project: str | None = None
 
     def fields_for(self, client: Client | BlockingClient) -> dict[str, Any]:
-        """Its fields, with its time on the clock of the client's node."""
-        offset = timedelta(milliseconds=destination_of(client).clock_offset_ms)
-        captured_at = datetime.fromisoformat(self.fields["captured_at"]) + offset
-        return {**self.fields, "captured_at": captured_at.isoformat()}
+        """Its fields, with its times on the clock of the client's node."""
+        fields = dict(self.fields)
+        for name in fields.keys() & ("captured_at", "unless_erased_since"):
+            fields[name] = on_node_clock(client, datetime.fromisoformat(fields[name]))
+        return fields
 
     def call_on(self, client: Client | BlockingClient) -> Callable[[], Any]:
         """The call of a client that acts for the owner."""
@@ -111,6 +113,26 @@ def owner_of(client: Client | BlockingClient) -> Owner:
     return Owner(agent_of(client) or claims.agent_id, client.user_id or claims.user_id)
 
 
+def on_node_clock(client: Client | BlockingClient, moment: datetime | None) -> str | None:
+    """A time of this machine, as the client's node would have given it."""
+    if moment is None:
+        return None
+    return destination_of(client).on_node_clock(moment).isoformat()
+
+
+@contextmanager
+def dropping_if_erased(
+    client: Client | BlockingClient, began_at: datetime | None
+) -> Iterator[None]:
+    """Encloses writes of a run that `began_at` this time, which goes on if its user is erased."""
+    try:
+        yield
+    except Refused as error:
+        if error.code != "scope_erased" or began_at is None or owner_of(client).user_id is None:
+            raise
+        warn(f"a write of a run was not stored ({error})")
+
+
 def exchange_fields(
     session: str, turns: Sequence[dict[str, str]], visibility: Visibility
 ) -> dict[str, Any]:
@@ -123,14 +145,20 @@ def new_write(
     operation: Operation,
     fields: dict[str, Any],
     project: str | None = None,
+    *,
+    captured_at: datetime | None = None,
     began_at: datetime | None = None,
 ) -> Write:
-    """A write that loses against any removal after `began_at`, which is now by default.
+    """A write that loses against any removal after `captured_at`, which is now by default.
 
+    It also loses against an erasure after `began_at`, the start of its run. A forget in that time
+    does not count, since a run may forget a note in order to store a better one.
     Inside `without_user`, a write that has no user is general.
     """
-    captured_at = began_at or datetime.now(UTC)
+    captured_at = captured_at or datetime.now(UTC)
     fields = {**fields, "captured_at": captured_at.isoformat(timespec="milliseconds")}
+    if began_at is not None:
+        fields["unless_erased_since"] = began_at.isoformat(timespec="milliseconds")
     if operation == "append_turns" and not fields.get("by_time"):
         fields["idempotency_key"] = uuid4().hex
     if fields.get("only_new"):

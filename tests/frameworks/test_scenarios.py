@@ -175,6 +175,23 @@ def test_a_users_chat_ends_with_its_ttl_and_a_note_stays(driver, own_node):
     assert "seven" in prompt
 
 
+@pytest.mark.parametrize("way", ["plain", "stream", "delegation"])
+def test_a_run_stores_nothing_once_its_user_is_erased(driver, team, visitors, way):
+    ann, hers = next(iter(visitors.markers.items()))
+
+    def erase_once():
+        if len(part.prompts) == 1:
+            assert team.project.erase_user(ann).complete
+
+    part = Part(team.researcher, f"Bye, {hers}", ann, "Done", on_prompt=erase_once)
+    if way == "delegation":
+        part.tool_output, part.helper = None, Part(team.colleague, f"She takes {hers}")
+    assert driver.run(part, f"My medicine is {hers}", stream=way == "stream") == part.answer
+    assert visitors.tables_with(hers) == []
+    prompt_for(driver, team.researcher, "My medicine is aspirin", user_id=ann)
+    assert "aspirin" in stored(team.researcher, ann)
+
+
 def test_an_erased_user_is_in_no_prompt_and_no_table_and_can_return(driver, team, visitors):
     (ann, hers), (ben, his) = visitors.markers.items()
     shared = {"visibility": "global"}

@@ -115,7 +115,9 @@ class Chat:
             raise InvalidArgument(ANSWERS["no_user"])
         if name == FORGET:
             turn.has_forgotten = True  # even if the call fails, the request names the fact
-        calls = ToolCalls(self._memory, self._sender.user_id, session, turn.words, self._may_share)
+        calls = ToolCalls(
+            self._memory, self._sender.user_id, session, turn.words, turn.began_at, self._may_share
+        )
         return calls.run(name, arguments)
 
     def finish_turn(self, session: str, message: str, answer: str) -> None:

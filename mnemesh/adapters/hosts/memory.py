@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 from mnemesh.adapters.common import log, query_of, session_key, warn
 from mnemesh.adapters.hosts.settings import Settings
 from mnemesh.adapters.outages import OutageGuard
-from mnemesh.adapters.writes import Owner, exchange_fields, new_write
+from mnemesh.adapters.writes import Owner, exchange_fields, new_write, on_node_clock
 from mnemesh.client import BlockingClient, ClientError, Refused, Remembered, SpoolFull
 from mnemesh.client.conversations import without_user
 
@@ -122,7 +122,7 @@ class HostMemory:
         """
         fields = exchange_fields(session_key(session), turns, self.visibility)
         owner = Owner(self._agent_name, user_id)
-        write = new_write(owner, "append_turns", fields, self._project_name, began_at)
+        write = new_write(owner, "append_turns", fields, self._project_name, captured_at=began_at)
         send = partial(self._run, user_id, lambda user: write.call_on(user)().ids)
         try:
             return self._guard.store(write, send, "an exchange") or []
@@ -132,13 +132,19 @@ class HostMemory:
             warn(f"an exchange was not stored ({error})")
         return []
 
-    def remember(self, user_id: str | None, **fields: Any) -> Remembered | None:
-        """Store a model's note; None if it waits in the spool. Raises ClientError."""
+    def remember(self, user_id: str | None, began_at: datetime, **fields: Any) -> Remembered | None:
+        """Store a model's note; None if it waits in the spool. Raises ClientError.
+
+        `began_at` is as for `store`.
+        """
         owner = Owner(self._agent_name, user_id)
         with without_user():
-            write = new_write(owner, "remember", fields, self._project_name)
-        send = partial(self._run, user_id, lambda client: client.remember(**fields))
-        return self._guard.store_note(write, send)
+            write = new_write(owner, "remember", fields, self._project_name, began_at=began_at)
+
+        def send(client: BlockingClient) -> Remembered:
+            return client.remember(**fields, unless_erased_since=on_node_clock(client, began_at))
+
+        return self._guard.store_note(write, partial(self._run, user_id, send))
 
     def close(self) -> None:
         self._node.close()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Any, TypeVar
 
 import msgspec
@@ -37,6 +38,7 @@ class ToolCalls(msgspec.Struct, frozen=True):
     user_id: str
     session: str
     prompt: str
+    began_at: datetime
     may_share: bool
 
     def run(self, name: str, arguments: Mapping[str, Any]) -> str:
@@ -61,6 +63,7 @@ class ToolCalls(msgspec.Struct, frozen=True):
             raise InvalidArgument(ANSWERS["not_shared"])
         stored = self.memory.remember(
             None if note.share else self.user_id,
+            self.began_at,
             content=note.content,
             replaces=note.replaces or [],
             visibility="global" if note.share else self.memory.visibility,

@@ -99,7 +99,9 @@ def test_a_host_that_starts_before_its_node_creates_its_agent_later(workspace):
 
 
 def test_the_notes_of_a_model_wait_during_an_outage(workspace):
-    calls = ToolCalls(host(workspace), "ann", "chat", "Note that", may_share=True)
+    calls = ToolCalls(
+        host(workspace), "ann", "chat", "Note that", datetime.now(UTC), may_share=True
+    )
     unknown = str(uuid4())
     own = {"content": "Ann keeps bees; password: seven-ravens-9", "replaces": [unknown]}
     assert calls.run(REMEMBER, own) == ANSWERS["waiting"]
@@ -185,6 +187,8 @@ def test_an_erasure_wins_over_an_answer_that_was_under_way(workspace):
         say(memory, "ann", "I like tea.")
         chat.begin_turn("I live at 9 Kiln Row.")
         desk.erase_user("ann")
+        with pytest.raises(Refused, match="erased"):
+            chat.call_tool("chat", "mnemesh_remember", {"content": "Ann lives at 9 Kiln Row"})
         chat.finish_turn("chat", "I live at 9 Kiln Row.", "Kiln Row is quiet.")
         assert turns(desk, "ann") == []
 

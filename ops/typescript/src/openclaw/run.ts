@@ -31,8 +31,8 @@ export class Run {
   hasContext = false;
   /** Whether OpenClaw notes that the person has forwarded the message. */
   isForwarded = false;
-  /** The node refuses the turns if the sender has been erased since, as while the model was answering. */
-  readonly #beganAt = new Date().toISOString();
+  /** The node refuses its turns and notes if the sender has been erased since, as while the model was answering. */
+  readonly beganAt = new Date().toISOString();
   readonly #agentId: string;
   readonly #sessionPrefix: string;
   /** The last message before the run; the first run of a conversation has none. */
@@ -67,7 +67,7 @@ export class Run {
     if (!turns.length || this.hasForgotten || isRequestToForget) return;
     const session = (this.session ??= this.#keyWithoutNode());
     const fields = { session, messages: turns, only_new: true, idempotency_key: this.id, visibility: settings.visibility };
-    await team.store(this.#agentId, this.sender.userId, { ...fields, captured_at: this.#beganAt });
+    await team.store(this.#agentId, this.sender.userId, { ...fields, captured_at: this.beganAt });
   }
 
   /** `/new` keeps OpenClaw's id, so a key ends with the time of its start, and the newest such key is current. */

@@ -33,7 +33,8 @@ export class ToolCalls {
     if (share && !this.settings.share) throw new InvalidArgument(ANSWERS.not_shared);
     const userId = share ? undefined : this.#personsRun().sender.userId;
     const visibility = share ? "global" : this.settings.visibility;
-    const options = { replaces: replaces?.length ? replaces : undefined, visibility, scrub: true };
+    const unless_erased_since = this.run?.beganAt;
+    const options = { replaces: replaces?.length ? replaces : undefined, visibility, scrub: true, unless_erased_since };
     const stored = await this.team.remember(this.agentId, userId, content, options);
     if (!stored) return ANSWERS.waiting;
     const answer = `${share ? ANSWERS.shared : ANSWERS.stored} ${stored.id}`;

@@ -107,6 +107,20 @@ test("an exchange has the time of its message, so that an erasure during the ans
   assert.equal(memories.length, 1);
 });
 
+test("a model's note is refused if the sender was erased during the run", async (t) => {
+  const { hooks, remember, stored } = gateway("erasing-claw");
+  const begin = () => hooks.before_prompt_build({ prompt: "I am ill", messages: [] }, { runId: "r", trigger: "user", ...ANN });
+  t.mock.timers.enable({ apis: ["Date"], now: new Date("2001-06-01") });
+  const begun = begin();
+  t.mock.timers.reset();
+  await begun;
+  await (await new Mnemesh().project("erasing-claw")).eraseUser("telegram:1");
+  await assert.rejects(remember({ content: "Ann is ill" }), /erased/);
+  await begin();
+  await remember({ content: "Ann is back" });
+  assert.deepEqual(await stored(), ["telegram:1 Ann is back"]);
+});
+
 test("the transcript lacks only the thinking that Claude has bound to a context", async () => {
   const { say, hooks } = gateway("thinker");
   const text = { type: "text", text: "Sorbet." };

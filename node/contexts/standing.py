@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Final, Literal, NamedTuple, TypeAlias
 
@@ -26,7 +26,7 @@ from storage.text.entity_names import canonical
 from storage.text.quotes import GAP, MAX_WHOLE_CHARS
 from storage.text.sentences import split_sentences
 from storage.text.standing import is_vital, statements_of, vital_weight
-from storage.text.terms import query_words, text_terms
+from storage.text.terms import query_words, text_cache, text_terms
 
 USER_NAMES: Final = ("user", "the user", "me")
 """Names of the entity that stands for the user, besides the user's id."""
@@ -131,13 +131,20 @@ def claims_named_in(prompt: str, claims: Claims) -> dict[MemoryId, float]:
     asked = {form for forms in words for form in forms}
     found = {}
     for memory, claim in claims if asked else ():
-        _, aspect, *_, key = claim.path.replace("_", " ").rsplit(PATH_SEPARATOR, 3)
-        in_key = [not asked.isdisjoint(forms) for forms in query_words(key)]
+        key_words, aspect_terms = _terms_of_path(claim.path)
+        in_key = [not asked.isdisjoint(forms) for forms in key_words]
         if in_key and all(in_key):
             found[memory.id] = 1.0
-        elif any(in_key) or not asked.isdisjoint(text_terms(aspect).weights):
+        elif any(in_key) or not asked.isdisjoint(aspect_terms):
             found[memory.id] = PARTLY_NAMED
     return found
+
+
+@text_cache
+def _terms_of_path(path: str) -> tuple[list[tuple[str, ...]], Collection[str]]:
+    """The forms of each word of a claim's key, and the terms of its aspect."""
+    _, aspect, *_, key = path.replace("_", " ").rsplit(PATH_SEPARATOR, 3)
+    return query_words(key), text_terms(aspect).weights
 
 
 def without_outdated(entries: Entries, profile: Profile) -> Profile:

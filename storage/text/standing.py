@@ -365,7 +365,8 @@ def _limit(sentence: str, clause: int, at: int, weight: Weight, language: _Langu
     return next((each for each in clauses if is_limited(sentence[slice(*each)], weight)), None)
 
 
-def is_vital(text: str) -> bool:
+@verdict_cache
+def is_vital(text: str, /) -> bool:
     """Whether a text mentions an allergy, a diet, a disability or the speaker's name."""
     return _VITAL.search(plain(text)) is not None
 

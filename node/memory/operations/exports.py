@@ -26,7 +26,7 @@ from node.api.route import NDJSON, Reply, Route
 from node.knowledge import exporting
 from node.knowledge.exporting import GraphReader, Leaving, Part
 from node.memory import reads
-from node.memory.operations.results import RowFields, memory_info, stored_fields
+from node.memory.operations.results import RowFields, described_row
 from node.services import Services
 from node.sessions.operations.exported import ExportedSession, sessions_of
 from storage.identity import clock
@@ -349,13 +349,12 @@ def _export_line(services: Services, row: Memory, source: SourceState | None) ->
     corrected_by = _corrected_by(row)
     if corrected_by is not None:
         row = replace(row, superseded_by=None)
-    info = memory_info(services, row)
-    line = ExportLine(
-        **stored_fields(info), format=FORMAT, epochs=[row.agent_epoch, row.project_epoch]
-    )
-    line.agent, line.agent_id = info.agent or info.agent_id, id_text(row.agent_id)
+    epochs = [row.agent_epoch, row.project_epoch]
+    line = described_row(ExportLine, services, row, tags=[*row.tags], format=FORMAT, epochs=epochs)
+    line.node = UNSET
+    line.agent, line.agent_id = line.agent or line.agent_id, id_text(row.agent_id)
     line.project = None if row.project_id is None else id_text(row.project_id)
-    line.superseded_at, line.dated = info.superseded_at or UNSET, row.dated or UNSET
+    line.superseded_at, line.dated = iso_time(row.superseded_at) or UNSET, row.dated or UNSET
     line.held_from = iso_time(row.held_from) or UNSET
     if row.superseded_by == row.id:  # it was removed from its file, and must stay superseded
         line.superseded_by = line.id

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any
 
 import numpy as np
-from msgspec import UNSET, structs
+from msgspec import UNSET
 
 from node.api.inputs import EARLIEST, Input
 from node.api.operation import Call, project_label
@@ -214,13 +214,26 @@ def _described[Info: ReadFields](
     kind: type[Info], services: Services, memory: Memory, **own: Any
 ) -> Info:
     """A memory as a result of this `kind`, whose further fields are `own`."""
-    label, display_name, node_name = services.agents.names(memory.agent_id)
     is_copy = memory.origin_node != services.local.node_id
+    return described_row(
+        kind,
+        services,
+        memory,
+        unconfirmed=(is_copy and services.search.is_catching_up(memory.project_id)) or UNSET,
+        foreign=is_copy,
+        superseded_at=iso_time(memory.superseded_at),
+        **own,
+    )
+
+
+def described_row[Info: RowFields](
+    kind: type[Info], services: Services, memory: Memory, **own: Any
+) -> Info:
+    """As `_described`, without the fields that only a read of this node has."""
+    label, display_name, node_name = services.agents.names(memory.agent_id)
     created_at = iso_time(memory.created_at)
     is_unchanged = memory.updated_at == memory.created_at
     return kind(
-        unconfirmed=(is_copy and services.search.is_catching_up(memory.project_id)) or UNSET,
-        foreign=is_copy,
         id=id_text(memory.id),
         kind=memory.kind,
         agent_id=label,
@@ -244,7 +257,6 @@ def _described[Info: ReadFields](
         seen_count=memory.seen_count,
         access_count=memory.access_count,
         superseded_by=id_text(memory.successor) if memory.successor else None,
-        superseded_at=iso_time(memory.superseded_at),
         expires_at=iso_time(memory.expires_at),
         created_at=created_at,
         updated_at=created_at if is_unchanged else iso_time(memory.updated_at),
@@ -253,13 +265,6 @@ def _described[Info: ReadFields](
         version=version_text(memory.hlc),
         **own,
     )
-
-
-def stored_fields(info: MemoryInfo) -> dict[str, Any]:
-    """The fields that describe the row itself, and not the state of this node."""
-    fields = structs.asdict(info)
-    del fields["unconfirmed"], fields["node"], fields["foreign"]
-    return fields
 
 
 def changed_memory(

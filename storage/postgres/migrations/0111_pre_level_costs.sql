@@ -28,3 +28,12 @@ CREATE INDEX memories_newest_items ON memories (agent_id, user_key(user_id), coa
 WHERE source_type = 'store-item' AND deleted_at IS NULL;
 
 CREATE INDEX sessions_of_agent ON sessions (agent_id, active_at DESC, id);
+
+CREATE INDEX erasure_holds_of_scopes ON erasure_holds (scope_id) WHERE released_at IS NULL AND scope_id IS NOT NULL;
+
+CREATE OR REPLACE FUNCTION is_held(memory bytea, agent bytea, project bytea) RETURNS boolean
+LANGUAGE sql STABLE
+RETURN EXISTS (SELECT FROM erasure_holds h WHERE h.released_at IS NULL AND h.memory_id = memory)
+    OR EXISTS (SELECT FROM erasure_holds h JOIN scopes s ON s.scope_id = h.scope_id
+               WHERE h.released_at IS NULL AND h.scope_id IS NOT NULL
+                 AND s.ext_id = CASE s.kind WHEN 'agent' THEN agent ELSE project END);

@@ -605,7 +605,7 @@ ALTER TABLE ONLY public.scopes ALTER COLUMN user_digest SET STATISTICS 0;
 
 CREATE FUNCTION public.is_held(memory bytea, agent bytea, project bytea) RETURNS boolean
     LANGUAGE sql STABLE
-    RETURN (EXISTS (SELECT FROM (public.erasure_holds h LEFT JOIN public.scopes s ON ((s.scope_id = h.scope_id))) WHERE ((h.released_at IS NULL) AND (((h.memory_id)::bytea = is_held.memory) OR ((s.ext_id)::bytea = CASE s.kind WHEN 'agent'::text THEN is_held.agent ELSE is_held.project END)))));
+    RETURN ((EXISTS (SELECT FROM public.erasure_holds h WHERE ((h.released_at IS NULL) AND ((h.memory_id)::bytea = is_held.memory)))) OR (EXISTS (SELECT FROM (public.erasure_holds h JOIN public.scopes s ON ((s.scope_id = h.scope_id))) WHERE ((h.released_at IS NULL) AND (h.scope_id IS NOT NULL) AND ((s.ext_id)::bytea = CASE s.kind WHEN 'agent'::text THEN is_held.agent ELSE is_held.project END)))));
 
 CREATE FUNCTION public.is_restricted(memories bytea[]) RETURNS boolean
     LANGUAGE sql STABLE
@@ -2870,6 +2870,8 @@ CREATE INDEX erased_imports_marks ON public.erased_imports USING gin (marks) WIT
 CREATE INDEX erased_imports_owner ON public.erased_imports USING btree (owner_mark, wrapped_key) WHERE (owner_mark IS NOT NULL);
 
 CREATE INDEX erasure_holds_number ON public.erasure_holds USING btree (hold_id);
+
+CREATE INDEX erasure_holds_of_scopes ON public.erasure_holds USING btree (scope_id) WHERE ((released_at IS NULL) AND (scope_id IS NOT NULL));
 
 CREATE INDEX erasure_holds_open ON public.erasure_holds USING btree (memory_id) WHERE (released_at IS NULL);
 

@@ -11,6 +11,7 @@ from datetime import datetime
 from typing import Any, Final, NamedTuple, get_args
 from uuid import UUID
 
+import msgspec
 from msgspec import structs
 
 from storage.model import AgentId, MemoryId, ProjectId, Viewer
@@ -113,16 +114,22 @@ async def _read(tx: Tx, kind: str, ids: Sequence[bytes], **others: int) -> list[
     query: Query = getattr(SQL, f"read_{kind}")
     given = {name: value for name, value in others.items() if name in query.params}
     row_type = _ROWS[kind]
+    rows = await tx.fetch(query, ids=list(ids), **given)
+    if not rows:
+        return []
+    names = row_type.__struct_fields__
+    columns = [_from_column([row[name] for row in rows]) for name in names]
     return [
-        row_type(**{name: _from_column(row[name]) for name in row_type.__struct_fields__})
-        for row in await tx.fetch(query, ids=list(ids), **given)
+        row_type(**dict(zip(names, values, strict=True))) for values in zip(*columns, strict=True)
     ]
 
 
-def _from_column(value: object) -> object:
-    if isinstance(value, list):
-        return [*map(_from_column, value)]
-    return UUID(bytes=value) if isinstance(value, bytes) else value
+def _from_column(values: list[Any]) -> list[Any]:
+    """The values of one column, with its ids as UUIDs."""
+    kinds = {*map(type, values)}
+    if bytes in kinds:
+        return msgspec.convert(values, list[UUID | None])
+    return [each and _from_column(each) for each in values] if list in kinds else values
 
 
 def _to_column(value: object) -> object:

@@ -53,11 +53,15 @@ class StoredMemory(msgspec.Struct, frozen=True):
     vector: NDArray[np.float32]
 
 
+_KINDS: Final = {each.value: each for each in MemoryKind}
+_VISIBILITIES: Final = {each.value: each for each in Visibility}
+
+
 def from_row(row: Record) -> Memory:
     """The memory in a row of the views `memory_rows` and `live_rows`."""
     return Memory(
         id=row["id"],
-        kind=MemoryKind(row["kind"]),  # ordinary memory, summary, or description of an agent
+        kind=_KINDS[row["kind"]],  # ordinary memory, summary, or description of an agent
         agent_id=row["agent_id"],
         project_id=row["project_id"],
         scope_label=row["scope_label"],  # a free-text namespace
@@ -70,7 +74,7 @@ def from_row(row: Record) -> Memory:
         who=row["who"],  # the speaker
         importance=row["importance"],
         pinned=row["pinned"],
-        visibility=Visibility(row["visibility"]),
+        visibility=_VISIBILITIES[row["visibility"]],
         source_type=row["source_type"],
         source_id=row["source_id"],
         idempotency_key=row["idempotency_key"],

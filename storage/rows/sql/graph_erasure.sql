@@ -6,6 +6,7 @@
 WITH proposals AS (  -- id by id, since `&&` takes quadratic time in a long array
     SELECT DISTINCT p.id FROM unnest(:selected::bytea[]) AS s (id)
     JOIN ontology_proposals p ON p.memory_ids @> ARRAY[s.id]
+    WHERE :place::text IS NULL OR :place IN ('ontology_proposals', 'entity_dependency_history')
 ), made AS (
     SELECT 'entity_attributes' AS place, id::bytea AS id FROM entity_attributes WHERE id = ANY (:selected::bytea[])
     UNION ALL
@@ -21,7 +22,7 @@ WITH proposals AS (  -- id by id, since `&&` takes quadratic time in a long arra
     SELECT 'entity_dependencies', id FROM entity_dependencies WHERE memory_id = ANY (:selected::bytea[])
     UNION ALL  -- links that were stated again by another source, whose history has the earlier reasons
     SELECT 'entity_dependency_history', uuid_send(unnest(result_ids(result))) FROM ontology_proposals
-    WHERE id = ANY (ARRAY(SELECT id FROM proposals))
+    WHERE (:place::text IS NULL OR :place = 'entity_dependency_history') AND id = ANY (ARRAY(SELECT id FROM proposals))
     UNION ALL  -- links that are removed by now, whose history others may have added to
     SELECT 'entity_dependencies', decode(unnest(rids), 'hex') FROM erasure_batches
     WHERE erasure_id = :erasure_id AND tier = 'pg.entity_dependencies'

@@ -91,10 +91,12 @@ SELECT labels FROM (
     WHERE name IS NOT NULL AND name ~ ALL (:patterns::text[]) GROUP BY 1 ORDER BY 1 OFFSET 0
 ) cut
 WHERE EXISTS (
-    SELECT FROM items m
-    WHERE {is_own_item} AND m.scope_label COLLATE "C" = ANY (cut.names) AND m.project_id IS NOT DISTINCT FROM :project_id
-      AND (m.expires_at IS NULL OR m.expires_at > :now) AND {is_value}
-    OFFSET 0)
+    SELECT FROM unnest(cut.names) AS name CROSS JOIN LATERAL (
+        SELECT FROM items m
+        WHERE {is_own_item} AND m.scope_label COLLATE "C" = name AND m.project_id IS NOT DISTINCT FROM :project_id
+          AND (m.expires_at IS NULL OR m.expires_at > :now) AND {is_value}
+        ORDER BY m.source_id LIMIT 1
+    ) live)
 ORDER BY labels
 LIMIT :limit OFFSET :offset;
 

@@ -35,14 +35,14 @@ SELECT * FROM ontology_proposals WHERE memory_ids @> ARRAY[:memory_id::bytea] AN
 -- Proposals, last changed first.
 SELECT * FROM ontology_proposals
 WHERE graph_id = ANY (:graphs::integer[]) AND (:status::text IS NULL OR status = :status)
-  AND (:operation::text IS NULL OR operation = :operation) AND NOT is_restricted(memory_ids)
+  AND (:operation::text IS NULL OR operation = :operation) AND {is_unrestricted_proposal}
 ORDER BY updated_at DESC, id LIMIT :limit OFFSET :offset;
 
 -- name: count_proposals
 -- The number of rows on all pages of `proposals_page`.
 SELECT count(*) FROM ontology_proposals
 WHERE graph_id = ANY (:graphs::integer[]) AND (:status::text IS NULL OR status = :status)
-  AND (:operation::text IS NULL OR operation = :operation) AND NOT is_restricted(memory_ids);
+  AND (:operation::text IS NULL OR operation = :operation) AND {is_unrestricted_proposal};
 
 -- name: graphs_of_users
 -- The readable graphs of an agent's users that have proposals, except of those who are restricted or being erased.

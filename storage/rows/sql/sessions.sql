@@ -299,9 +299,10 @@ ORDER BY id FOR UPDATE;
 -- name: lock_empty
 -- Ended sessions of which no memory is left, except under a legal hold. OFFSET keeps the planner from reading all memories.
 SELECT id, next_position FROM sessions s
-WHERE ended_at < :before AND NOT session_is_held(s.agent_id, s.project_id, s.user_id, s.key)
-  AND NOT EXISTS (SELECT FROM memories m WHERE m.sequence = s.key AND m.agent_id IS NOT DISTINCT FROM s.agent_id
-                  AND user_key(m.user_id) = user_key(s.user_id) OFFSET 0)
+WHERE ended_at < :before
+  AND CASE WHEN EXISTS (SELECT FROM memories m WHERE m.sequence = s.key AND m.agent_id IS NOT DISTINCT FROM s.agent_id
+                        AND user_key(m.user_id) = user_key(s.user_id) OFFSET 0) THEN false
+           ELSE NOT session_is_held(s.agent_id, s.project_id, s.user_id, s.key) END
 LIMIT :limit FOR UPDATE SKIP LOCKED;
 
 -- name: insert_context

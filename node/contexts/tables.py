@@ -109,6 +109,8 @@ class Tables:
         self._passes_anywhere = ResidentFilter(prepared, now_ms(context))
         self.may_have_general = True
         """False once the rows have shown that the viewer sees only a user's memories."""
+        self.is_without_index = False
+        """Whether there are cold memories, and their index was not usable."""
         self.lacks_older = False
         """Whether the cold index was not usable, and older memories were left out for that."""
 
@@ -139,6 +141,7 @@ class Tables:
         self._finder.leave_index()
         if not context.residency.has_cold:
             return self._copy(copy, {})
+        self.is_without_index = True
         cold = {}
         for row in await context.db.read(self._rows_without_index, find_without_index):
             record = Resident.of(row.memory, context.node.node_id)

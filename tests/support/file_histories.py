@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from storage.memory_changes import MemoryChanges
 from storage.model import PAST, parse_id
 from tests.support.services import Edge
 
@@ -58,6 +59,7 @@ class StoredFile:
     async def _update(self, hex_id: str, columns: str) -> None:
         statement = f"UPDATE memories SET {columns} WHERE id = decode('{hex_id}', 'hex')"
         await self._edge.world.change(statement)
+        self._edge.services.index.change_log.note(MemoryChanges(marked={bytes.fromhex(hex_id)}))
 
     async def _add(self, day: str, heading: str, body: str) -> None:
         name, _, file_hash = self._sequence.rpartition("@")

@@ -109,6 +109,9 @@ class History:
         quoted = [draft.entries.resident(x) for each in opening.summaries for x in each.sources]
         await draft.read_marks([*opening.newest, *quoted])
         newest = (x for x in opening.newest if is_listed(x) and not is_own_turn(x, draft.hidden))
+        if "profile" in draft.wanted.sections:  # only there does a claim say what it is about
+            claims = {key for key, each in draft.profile.items() if each.kind == "claim"}
+            newest = (each for each in newest if each.id not in claims)
         recent = recent_entries(draft.entries, (x for x in newest if not self.is_secret(x)))
         summarised: set[MemoryId] = set()
         for summary in opening.summaries:  # the stored one may be too long

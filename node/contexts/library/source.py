@@ -67,7 +67,10 @@ async def _read(draft: ContextDraft, question: Question) -> tuple[Found, Replace
     has_hit = any(x.is_relevant and is_in_library(x.hit.memory) for x in draft.hits.values())
     wanted = Reading(draft.hits, max_tokens, only_for_type=not has_hit)
     present = await read_library(draft.tables, wanted)
-    if draft.wanted.filters.as_of or not _is_about_past(question, to_ms(draft.wanted.now)):
+    is_about_past = _is_about_past(question, to_ms(draft.wanted.now))
+    if draft.tables.is_without_index and (has_hit or is_about_past):
+        draft.tables.lacks_older = True  # such as the thread of a hit, or earlier wordings
+    if draft.wanted.filters.as_of or not is_about_past:
         return present, {}
     # Many earlier wordings of a few sections could leave no room for the present ones.
     wanted = Reading(draft.hits, max_tokens, known_size=present.size)

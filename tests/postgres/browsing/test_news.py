@@ -10,7 +10,8 @@ import trio
 
 from erasure import driver
 from node.contexts.tokens import count_tokens
-from storage.model import ReadPolicy
+from storage.model import ReadPolicy, id_text
+from storage.rows.memory import news as news_rows
 from tests.support.file_histories import StoredFile
 from tests.support.services import Edge, edge
 
@@ -158,3 +159,23 @@ async def test_the_hash_of_a_text_goes_with_its_memory(team: Edge) -> None:
     await team.post("/api/memory/forget", {"agent_id": "ann", "ids": [memory_id]})
     assert await team.world.value(hashes) == 0
     assert await changes(team) == [("removed", memory_id)]
+
+
+async def test_a_later_call_compares_only_what_has_changed(team: Edge, monkeypatch) -> None:
+    expiring = await note(team, "Note a", ttl_seconds=60)
+    await note(team, "Note b")
+    await news(team)
+    compared = []
+    real = news_rows.differences
+
+    async def differences(tx, position, filters, now, among=None):
+        compared.append(among and {id_text(each) for each in among})
+        return await real(tx, position, filters, now, among)
+
+    monkeypatch.setattr(news_rows, "differences", differences)
+    added = await note(team, "Note c")
+    team.world.pass_time(minutes=2)
+    assert await changes(team) == [("added", added), ("removed", expiring)]
+    team.world.pass_time(hours=1)
+    assert await changes(team) == []
+    assert compared == [{added, expiring}, None]

@@ -201,3 +201,14 @@ async def test_a_history_that_is_cut_short_is_marked(edge: Edge, monkeypatch) ->
     found = await post(edge, "context", query="Explain the tax brackets", user_id="ann")
     assert found["parts"]
     assert "cold: not searched" in found["degraded"]
+
+
+async def test_documents_that_may_be_cut_short_are_marked(edge: Edge) -> None:
+    section = {"sequence": "gate.md", "source_type": "file", "source_id": "gate.md#hours"}
+    await post(edge, "memory/remember", content="The gate opens at six", **section)
+    await make_cold(edge)
+    assert not (await post(edge, "context", query="When does the gate open?"))["degraded"]
+    edge.services.index.cold.report_damage(OSError())
+    found = await post(edge, "context", query="When does the gate open?")
+    assert "at six" in found["text"]
+    assert "cold: not searched" in found["degraded"]

@@ -37,3 +37,45 @@ RETURN EXISTS (SELECT FROM erasure_holds h WHERE h.released_at IS NULL AND h.mem
     OR EXISTS (SELECT FROM erasure_holds h JOIN scopes s ON s.scope_id = h.scope_id
                WHERE h.released_at IS NULL AND h.scope_id IS NOT NULL
                  AND s.ext_id = CASE s.kind WHEN 'agent' THEN agent ELSE project END);
+
+-- Plain expressions in a loop take a fraction of the time that starting a query for each item does.
+CREATE OR REPLACE FUNCTION item_matches(item jsonb, conditions jsonb) RETURNS boolean
+LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE AS $$
+DECLARE
+    condition jsonb;
+    found jsonb;
+    wanted jsonb;
+    comparison text;
+    sign integer;
+BEGIN
+    FOR place IN 0 .. jsonb_array_length(conditions) - 1 LOOP
+        condition := conditions -> place;
+        found := item;
+        FOR step IN 0 .. jsonb_array_length(condition -> 'path') - 1 LOOP
+            found := found #> ARRAY[condition -> 'path' ->> step];
+        END LOOP;
+        found := coalesce(found, 'null');
+        wanted := condition -> 'wanted';
+        comparison := condition ->> 'comparison';
+        IF comparison IN ('$gt', '$gte', '$lt', '$lte') THEN
+            sign := sign(public.json_number(found) - public.json_number(wanted));
+            IF sign IS NULL AND jsonb_typeof(found) = 'string' AND jsonb_typeof(wanted) = 'string' THEN
+                sign := ((found #>> '{}') COLLATE "C" > (wanted #>> '{}'))::integer
+                      - ((found #>> '{}') COLLATE "C" < (wanted #>> '{}'))::integer;
+            END IF;
+        END IF;
+        IF (CASE comparison
+            WHEN '$eq' THEN found = wanted
+            WHEN '$ne' THEN found <> wanted
+            WHEN '$gt' THEN sign > 0
+            WHEN '$gte' THEN sign >= 0
+            WHEN '$lt' THEN sign < 0
+            WHEN '$lte' THEN sign <= 0
+            WHEN 'object' THEN jsonb_typeof(found) = 'object'
+            WHEN 'array' THEN CASE WHEN jsonb_typeof(found) = 'array' THEN to_jsonb(jsonb_array_length(found)) = wanted END
+            END) IS NOT TRUE THEN
+            RETURN false;
+        END IF;
+    END LOOP;
+    RETURN true;
+END $$;

@@ -49,7 +49,7 @@ def contents(rows):
 async def test_lists_and_watches_pass_over_no_other_memories(edge, monkeypatch):
     monkeypatch.setattr(memory_lists, "FEW", 20)
     world = edge.world
-    project, (ada, bob) = await sailors(world, "ada", "bob")
+    _, (ada, bob) = await sailors(world, "ada", "bob")
     owner = {"agent_id": ada.id, "project_id": ada.project_id}
     first = Draft("old", **owner, tags=("rare", "note"), metadata=metadata_text({"n": -1}))
     notes = [Draft(f"note {n}", **owner, tags=("note",)) for n in range(MANY)]

@@ -67,5 +67,5 @@ def sessions(store: Store) -> Iterator[Call]:
     yield Call("session, all turns by command", partial(store.command, *show), Job.TENFOLD)
     yield Call("session, new", new_chat)
     yield Call("session, append to a long one", append)
-    yield Call("session, end a long one", end, prepare=append)
+    yield Call("session, end and summarise", end, Job.TENFOLD, append)
     yield Call("session, forget", forget, prepare=new_chat)

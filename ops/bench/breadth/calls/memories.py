@@ -56,7 +56,7 @@ def lists(store: Store) -> Iterator[Call]:
     yield Call("list, HTTP", page)
     yield Call("list, rare tag", partial(page, tags="tag1"))
     yield Call("list, metadata value", partial(page, metadata='{"n": 7}'))
-    yield Call("list, metadata range", partial(page, metadata='{"n": {"$lt": 30}}'))
+    yield Call("list, metadata range", partial(page, metadata='{"n": {"$lt": 30}}'), Job.EVERY_ROW)
     yield Call("list, one user", partial(page, user_id="user1"))
     yield Call("list, all users", partial(page, all_users="true"))
     yield Call("list, containing words", partial(page, contains="zebra crossing"), Job.EVERY_ROW)
@@ -127,8 +127,8 @@ def items(store: Store) -> Iterator[Call]:
     yield Call("item, put", put)
     yield Call("item, get", partial(main.get_item, ("users", "u0"), "k1"))
     yield Call("items, first page", everywhere)
-    yield Call("items, by value", partial(everywhere, filter={"n": 7}))
-    yield Call("items, search", lambda: everywhere(query=store.question()))
+    yield Call("items, by value", partial(everywhere, filter={"n": 7}), Job.EVERY_ROW)
+    yield Call("items, search", lambda: everywhere(query=store.question()), Job.EVERY_ROW)
     yield Call(
         "items, search a namespace",
         lambda: main.search_items(("users", "u0"), query=store.question()),
@@ -136,9 +136,15 @@ def items(store: Store) -> Iterator[Call]:
     yield Call(
         "items, search a range",
         lambda: everywhere(query=store.question(), filter={"n": {"$gt": 7}}),
+        Job.EVERY_ROW,
     )
     yield Call("items, namespaces", partial(main.list_namespaces, limit=20))
     yield Call(
         "items, last page", partial(everywhere, offset=store.count(filling.ITEMS) - 1), Job.TENFOLD
     )
-    yield Call("LangGraph, search", lambda: langgraph.search(("users",), query=store.question()))
+    yield Call(
+        "LangGraph, search",
+        lambda: langgraph.search(("users",), query=store.question()),
+        Job.EVERY_ROW,
+    )
+    yield Call("LangGraph, first page", partial(langgraph.search, ("users",)))

@@ -16,7 +16,9 @@ def users(store: Store) -> Iterator[Call]:
     copy = "user", "export", "user2", "--agent", AGENT, "--force", "-o", "user.zip"
     person = {"words": ["Ann Example", "ann@example.org", "+49 30 1234567"], "who": ["ann"]}
 
-    yield Call("users, list", partial(store.get, "/api/users", agent_id=AGENT, limit=50))
+    yield Call(
+        "users, list", partial(store.get, "/api/users", agent_id=AGENT, limit=50), Job.EVERY_ROW
+    )
     yield Call("users, find", partial(store.post, "/api/users/find", contains="r77"), Job.EVERY_ROW)
     yield Call("user, report", partial(post, "/api/users/report", user_id="user2"))
     yield Call("user, export", partial(post, "/api/users/export", user_id="user2"))
@@ -71,4 +73,6 @@ def erasures(store: Store) -> Iterator[Call]:
     yield Call("erasures, list", partial(store.get, "/api/erasures", limit=10))
     yield Call("retention, show", partial(store.get, "/api/retention"))
     yield Call("retention, preview", preview_retention, Job.TENFOLD)
-    yield Call("retention, nothing due", partial(store.post, "/api/repair/retention-sweep"))
+    yield Call(
+        "retention, nothing due", partial(store.post, "/api/repair/retention-sweep"), Job.EVERY_ROW
+    )

@@ -45,6 +45,7 @@ from erasure.progress import RECEIVED, is_confirmed
 from erasure.selection import Consent
 from erasure.tier_registry import MEMORY_TIERS, has_rows
 from erasure.tombstone import NoSigningKey, fence_key
+from mnemesh.local_days import is_future
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.identity import clock, records
 from storage.identity.keyring import KeyStore, open_name, public_bytes, seal_name
@@ -347,7 +348,7 @@ def _check(request: EraseRequest, now: datetime) -> Scope:
         0 < len(request.by.strip()) <= MAX_REQUEST_ID and request.by.isprintable()
     ):
         raise InvalidInput(f"by must have 1 to {MAX_REQUEST_ID} printable characters")
-    if request.requested_at is not None and clock.is_future(request.requested_at, now):
+    if request.requested_at is not None and is_future(request.requested_at, now):
         raise InvalidInput("request_date is in the future")
     return scope
 

@@ -28,25 +28,11 @@ if TYPE_CHECKING:
 
     __all__: list[str]
 else:
-    _MODULES = (
-        "adapters",
-        "assistants",
-        "client",
-        "credentials",
-        "disk",
-        "embedded",
-        "fresh_node",
-        "hook",
-        "installation",
-        "lease",
-        "leased_client",
-        "pytest_plugin",
-        "scrub",
-        "spool",
-        "versions",
-        "volumes",
-    )
     _EMBEDDED = ("EmbeddedClient", "open", "open_async")
+
+    def _is_module(name: str) -> bool:
+        """`from mnemesh import disk` asks for the attribute before it imports the module."""
+        return import_module("importlib.util").find_spec(f"{__name__}.{name}") is not None
 
     def __getattr__(name: str) -> object:
         # The clients are imported on first use, which keeps `import mnemesh` fast.
@@ -56,7 +42,7 @@ else:
             return getattr(import_module("mnemesh.embedded"), name)
         if name == "__all__":  # without `open`, which would replace the builtin in a star import
             return [*import_module("mnemesh.client.api").__all__, "EmbeddedClient", "open_async"]
-        if not name.startswith("_") and name not in _MODULES:
+        if not name.startswith("_") and not _is_module(name):
             api = import_module("mnemesh.client.api")
             if name in api.__all__:
                 return getattr(api, name)

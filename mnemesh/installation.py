@@ -6,7 +6,7 @@ Installers let either one overwrite the files of the other.
 
 from __future__ import annotations
 
-from importlib import metadata
+import sys
 from pathlib import Path
 from typing import Final
 
@@ -18,7 +18,7 @@ _SERVER_FILE: Final = Path(__file__).resolve().parents[1] / "node" / "import_gua
 
 def server_fault(needed_by: str) -> str | None:
     """Why the server cannot run from this installation, and what to do; None if it can."""
-    client = _installed_version("mnemesh-client")
+    client = _installed_version("mnemesh_client")
     full = _installed_version("mnemesh") if client else None
     # A program that is started in a clone sees the server's files, but not its dependencies.
     if not _SERVER_FILE.exists() or (client and not full):
@@ -38,7 +38,8 @@ def server_fault(needed_by: str) -> str | None:
 
 
 def _installed_version(distribution: str) -> str | None:
-    try:
-        return metadata.version(distribution)
-    except metadata.PackageNotFoundError:
-        return None
+    """From the name of its folder, since `importlib.metadata` would slow every command."""
+    for place in sys.path:
+        for folder in Path(place).glob(f"{distribution}-*.dist-info"):
+            return folder.stem.partition("-")[2]
+    return None

@@ -8,16 +8,15 @@ import weakref
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
-
-import anyio
-import anyio.abc
-import anyio.to_thread
+from typing import TYPE_CHECKING, Final
 
 from mnemesh.client.address import SOCKET, NodeAddress
 from mnemesh.client.blocking import BlockingClient
 from mnemesh.client.exceptions import ClientError
 from mnemesh.lease import Lease
+
+if TYPE_CHECKING:
+    import anyio.abc
 
 _clients: Final[weakref.WeakSet[EmbeddedClient]] = weakref.WeakSet()
 _abandoned_leases: Final[dict[Path, Lease]] = {}
@@ -88,6 +87,8 @@ class _LeasedAddress(NodeAddress):
         return NodeAddress.connect_blocking(self, timeout_s)
 
     async def connect(self) -> anyio.abc.ByteStream:
+        import anyio.to_thread
+
         await anyio.to_thread.run_sync(self.lease.join, abandon_on_cancel=True)
         try:
             return await NodeAddress.connect(self)

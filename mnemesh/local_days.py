@@ -29,6 +29,7 @@ _PARTS: Final = frozenset(
 )
 """The fields that hold further fields of the API, unlike `metadata` or an item's `value`."""
 _READ: Final = _TIMES | _PARTS
+_MAX_UTC_OFFSET: Final = timedelta(hours=14)
 
 
 class _MachineZone(tzinfo):
@@ -129,3 +130,12 @@ def time_on_day(day: date, zone: tzinfo) -> datetime:
     A reader who states no zone is shown dates in UTC, and must not see the day before.
     """
     return max(datetime.combine(day, time.min, UTC), datetime.combine(day, time.min, zone))
+
+
+def is_future(moment: datetime, now: datetime) -> bool:
+    """Whether `moment` is after `now`.
+
+    Midnight in UTC stands for a date, which is in the future until it begins in some time zone.
+    """
+    is_date = moment.timetz() == time(tzinfo=UTC)
+    return moment > (now + _MAX_UTC_OFFSET if is_date else now)

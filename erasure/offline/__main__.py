@@ -20,7 +20,8 @@ from tempfile import TemporaryDirectory
 from typing import Any, NoReturn
 
 from erasure.offline.archive import BadArchive, is_archive, unpack
-from erasure.offline.report import Report, Verdict, escaped, most_severe, result_line
+from erasure.offline.escaping import escaped
+from erasure.offline.report import Report, Verdict, most_severe, result_line
 
 DESCRIPTION = (
     "Verify the signed documents of an erasure, without a node, database or network.\n\nThe "

@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING
 
+from erasure.offline.escaping import printable
+
 if TYPE_CHECKING:
     from erasure.offline.signed_json import Json
 
@@ -27,7 +29,6 @@ class Verdict(IntEnum):
     LEDGER = 5
 
 
-_CONTROL = re.compile("[\x7f-\x9f]")
 _WRAPPER = textwrap.TextWrapper(100, "  - ", "    ", break_long_words=False, break_on_hyphens=False)
 _PRECEDENCE = (Verdict.MALFORMED, Verdict.KEY, Verdict.WRONG, Verdict.LEDGER, Verdict.PENDING)
 _HEADLINES = {
@@ -222,13 +223,3 @@ def result_line(verdict: Verdict, held: int) -> str:
     """The first line of a report; `held` counts the records that a legal hold keeps."""
     line = f"result: {_HEADLINES[verdict]} (exit {int(verdict)})"
     return f"{line}; records NOT ERASED because of a legal hold: {held}" if held else line
-
-
-def escaped(text: str) -> str:
-    """JSON text with DEL and the C1 controls escaped, which JSON allows and terminals interpret."""
-    return _CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
-
-
-def printable(text: str) -> str:
-    """`text` with control characters replaced, since a terminal would interpret them."""
-    return "".join(one if one.isprintable() else "\N{REPLACEMENT CHARACTER}" for one in text)

@@ -16,8 +16,8 @@ from typing import Any, Final, Literal, TypeAlias, TypeVar, cast
 
 from mnemesh.client import BlockingClient, Client, ClientError
 from mnemesh.client.chat import MAX_OUTPUT_BYTES, plain_messages, shortened
-from mnemesh.client.connection import Destination
 from mnemesh.client.conversations import storing_key
+from mnemesh.client.destination import Destination
 from mnemesh.client.projects import ProjectAgent
 
 log = logging.getLogger("mnemesh.adapters")

@@ -25,9 +25,9 @@ from mnemesh.adapters.writes import Owner, Write
 from mnemesh.client import BlockingClient, Client, ClientError, NodeUnavailable, SpoolFull
 from mnemesh.client.attempts import RETRY_LIMIT_S
 from mnemesh.client.blocking_socket import dial
-from mnemesh.client.connection import Destination
 from mnemesh.client.conversations import setting
-from mnemesh.client.dialing import is_permanent
+from mnemesh.client.destination import Destination
+from mnemesh.client.faults import is_permanent
 from mnemesh.client.repeatable import TRANSIENT
 from mnemesh.spool import REJECTED
 

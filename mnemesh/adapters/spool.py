@@ -28,8 +28,8 @@ from mnemesh.client import BlockingClient, ClientError, NodeUnavailable, SpoolFu
 from mnemesh.client.address import SOCKET, NodeAddress
 from mnemesh.client.api_fields import input_json
 from mnemesh.client.attempts import RETRY_LIMIT_S
-from mnemesh.client.connection import Destination
 from mnemesh.client.conversations import setting
+from mnemesh.client.destination import Destination
 from mnemesh.client.repeatable import TRANSIENT
 from mnemesh.client.requests import Request
 from mnemesh.spool import FOLDER, MAX_AGE_DAYS, REJECTED, write_file

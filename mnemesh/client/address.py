@@ -10,17 +10,16 @@ import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeAlias
-
-import anyio
-import anyio.abc
-from anyio.streams.tls import TLSAttribute, TLSStream
+from typing import TYPE_CHECKING, TypeAlias
 
 from mnemesh.client.exceptions import InvalidArgument, Refused
 from mnemesh.client.folders import SOCKET as SOCKET
 from mnemesh.client.folders import ownership_fault as ownership_fault
 from mnemesh.client.folders import short_socket_path as short_socket_path
 from mnemesh.client.folders import workspace_folder as workspace_folder
+
+if TYPE_CHECKING:
+    import anyio.abc
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +36,9 @@ class NodeAddress:
 
     async def connect(self) -> anyio.abc.ByteStream:
         """Open a stream. Raises OSError, and Refused for a certificate with another fingerprint."""
+        import anyio
+        from anyio.streams.tls import TLSAttribute, TLSStream
+
         if self.path is not None:
             with short_socket_path(self.path) as path:
                 return await anyio.connect_unix(path)

@@ -12,8 +12,6 @@ from enum import Enum
 from numbers import Integral, Real
 from typing import Any, Final, Protocol, TypeAlias, TypeVar, cast, runtime_checkable
 
-import numpy as np
-
 from mnemesh.client.chat import plain_messages, prompt_text
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.records import Record
@@ -241,6 +239,8 @@ def vector_bytes(given: Any) -> bytes | None:
     """An array or a sequence of numbers as little-endian float32."""
     if given is None or isinstance(given, bytes):
         return given
+    import numpy as np  # it takes longer than all other imports of the client
+
     try:
         return np.ascontiguousarray(given, dtype="<f4").tobytes()
     except (ValueError, TypeError, OverflowError) as error:

@@ -75,7 +75,7 @@ class BlockingClient(BlockingCalls):
         """All operations of the node, such as `client.api.list_agents()`."""
 
         def blocking(*call: Any, is_read: bool) -> Any:
-            return self._call(lambda client: client._invoke(*call, is_read=is_read))
+            return self._call(lambda client: client._invoke_api(*call, is_read=is_read))
 
         return BlockingApi(blocking)
 

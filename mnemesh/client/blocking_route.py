@@ -8,22 +8,23 @@ under gevent.
 from __future__ import annotations
 
 import os
+import threading
 import time
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from mnemesh.client.blocking_socket import REQUEST_ID, BlockingSocket
-from mnemesh.client.connection import (
-    Connection,
-    Destination,
-    interrupted,
-)
-from mnemesh.client.dialing import is_permanent, refusal
+from mnemesh.client.destination import Destination
 from mnemesh.client.exceptions import ClientError, Closed, ProtocolError
-from mnemesh.client.loop_thread import LoopThread
+from mnemesh.client.faults import interrupted, is_permanent, refusal
 from mnemesh.client.repeatable import TRANSIENT
 from mnemesh.client.requests import Request
 from mnemesh.client.socket_pool import SocketPool
 from mnemesh.client.wire import messages
+
+if TYPE_CHECKING:
+    from mnemesh.client.connection import Connection
+    from mnemesh.client.loop_thread import LoopThread
 
 
 class BlockingRoute:
@@ -32,13 +33,26 @@ class BlockingRoute:
     def __init__(self, destination: Destination) -> None:
         self.destination = destination
         self.pool = SocketPool(destination)
-        self.loop = LoopThread(Connection(destination))
         self.pid = os.getpid()
+        self._loop: LoopThread | None = None
+        self._changing = threading.RLock()  # a signal handler may close the client
 
     def __del__(self, getpid: Callable[[], int] = os.getpid) -> None:
         """At the interpreter's exit, this module may have lost its names already."""
-        if self.pid == getpid():
-            self.loop.stop()
+        if self._loop is not None and self.pid == getpid():
+            self._loop.stop()
+
+    @property
+    def loop(self) -> LoopThread:
+        """It is made at its first use, since most programs never need trio. Raises Closed."""
+        from mnemesh.client.loop_thread import LoopThread
+
+        with self._changing:
+            if self.pool.is_closed:
+                raise Closed
+            if self._loop is None:
+                self._loop = LoopThread(self.destination)
+            return self._loop
 
     def current(self) -> Connection:
         """The connection of `loop`."""
@@ -51,7 +65,10 @@ class BlockingRoute:
     def close(self) -> None:
         """Close all connections; calls in other threads raise Closed. Idempotent."""
         self.pool.close()
-        self.loop.close()
+        with self._changing:
+            loop = self._loop
+        if loop is not None:
+            loop.close()
 
 
 class _Call:

@@ -14,14 +14,14 @@ from collections import deque
 from contextlib import suppress
 from typing import Final
 
-import mnemesh.client.dialing as dialing  # `from mnemesh.client` would import the whole package
+from mnemesh.client import faults
 from mnemesh.client.address import NodeAddress
 from mnemesh.client.attempts import HEAD_START_S, READY_S
-from mnemesh.client.connection import PING_S, SILENCE_S, WATCH_S, Destination
+from mnemesh.client.destination import CONNECT_S, PING_S, SILENCE_S, WATCH_S, Destination
 from mnemesh.client.exceptions import ClientError, ProtocolError, Refused
 from mnemesh.client.repeatable import TRANSIENT
 from mnemesh.client.wire import messages
-from mnemesh.client.wire.codec import FrameBuffer, encode, read_reply
+from mnemesh.client.wire.codec import READ_BYTES, FrameBuffer, encode, read_reply
 
 REQUEST_ID: Final = 1
 """The id of every request, since a socket carries one at a time. Pings have higher ids."""
@@ -57,7 +57,7 @@ class BlockingSocket:
 
     def greet(self, hello: messages.Hello) -> None:
         """Introduce the client. With several addresses, the process must also be ready."""
-        welcome = dialing.read_welcome(self._ask(hello))
+        welcome = faults.read_welcome(self._ask(hello))
         if self._has_failover:
             self.check_ready()
         self._destination.greeted(self.address, welcome)
@@ -65,7 +65,7 @@ class BlockingSocket:
 
     def check_ready(self) -> None:
         """Raise ClientError unless the process serves, which includes its database."""
-        dialing.check_ready(self._ask(dialing.ASK_READY))
+        faults.check_ready(self._ask(faults.ASK_READY))
 
     def is_stale(self) -> bool:
         """Whether the node has closed this idle connection."""
@@ -112,7 +112,7 @@ class BlockingSocket:
             if reply.id == REQUEST_ID:
                 return reply
             if isinstance(reply, messages.Failed) and reply.id == 0:
-                raise dialing.refusal(reply)
+                raise faults.refusal(reply)
 
     def shut_down(self) -> None:
         """End the connection from any thread; a thread that is waiting on it wakes up."""
@@ -135,13 +135,13 @@ class BlockingSocket:
     def _read(self) -> None:
         try:
             # This is more than a TLS record, so nothing stays buffered where `poll` cannot see it.
-            data = self._socket.recv(dialing.READ_BYTES)
+            data = self._socket.recv(READ_BYTES)
         except _WOULD_BLOCK:  # the rest of a TLS record is still on its way
             return
         except OSError as error:
             raise self._failure(error) from None
         if not data:
-            raise dialing.connection_lost(self.address)
+            raise faults.connection_lost(self.address)
         self._until_ping_s = self._ping_interval_s
         self._unanswered_pings = 0
         self._frames.extend(self._buffer.feed(data))
@@ -163,7 +163,7 @@ class BlockingSocket:
     def _check_alive(self) -> None:
         """Raise ClientError if the unanswered pings mean that the process no longer serves."""
         if self._unanswered_pings * self._ping_interval_s >= SILENCE_S:
-            raise dialing.no_answer(self.address, SILENCE_S)
+            raise faults.no_answer(self.address, SILENCE_S)
         if self._has_failover and self._unanswered_pings:
             try:
                 _open(self._destination, self.address, READY_S).close()
@@ -175,10 +175,10 @@ class BlockingSocket:
         events = select.poll()
         events.register(self._socket, event)
         if not events.poll(1000 * self._timeout_s):
-            raise dialing.no_answer(self.address, self._timeout_s)
+            raise faults.no_answer(self.address, self._timeout_s)
 
     def _failure(self, error: OSError) -> Exception:
-        return error if _is_python_timeout(error) else dialing.connection_lost(self.address)
+        return error if _is_python_timeout(error) else faults.connection_lost(self.address)
 
 
 def dial(destination: Destination) -> BlockingSocket:
@@ -188,17 +188,17 @@ def dial(destination: Destination) -> BlockingSocket:
     address, a first round gives each only a moment.
     """
     if len(destination.addresses) == 1:
-        return _open(destination, destination.addresses[0], dialing.CONNECT_S)
-    faults: dict[NodeAddress, ClientError] = {}
+        return _open(destination, destination.addresses[0], CONNECT_S)
+    errors: dict[NodeAddress, ClientError] = {}
     for timeout_s in (HEAD_START_S, READY_S):
         for address in destination.addresses:
             try:
                 return _open(destination, address, timeout_s)
             except Refused as error:
-                faults[address] = Refused(error.code, f"{address}: {error}", error.retryable)
+                errors[address] = Refused(error.code, f"{address}: {error}", error.retryable)
             except ClientError as error:
-                faults[address] = error
-    raise dialing.none_ready(list(faults.values()))
+                errors[address] = error
+    raise faults.none_ready(list(errors.values()))
 
 
 def _open(destination: Destination, address: NodeAddress, timeout_s: float) -> BlockingSocket:
@@ -219,7 +219,7 @@ def _connect(address: NodeAddress, timeout_s: float) -> socket.socket:
         is_early = time.monotonic() - began < 0.9 * timeout_s  # gevent's timers are not exact
         if is_early and _is_python_timeout(error):
             raise
-        raise dialing.unreachable(address, error) from None
+        raise faults.unreachable(address, error) from None
 
 
 def _is_python_timeout(error: OSError) -> bool:

@@ -29,16 +29,14 @@ answers, InvalidArgument for a wrong argument, and Closed after the client was c
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import datetime
 from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, cast, overload
 
-import anyio
 import msgspec
-from anyio.lowlevel import checkpoint
 
 from mnemesh.client.address import Addresses, resolve_addresses
 from mnemesh.client.answers import History, Recalled, Stored, StoredBatch
@@ -62,8 +60,8 @@ from mnemesh.client.arguments import (
 )
 from mnemesh.client.blocking_route import BlockingRoute
 from mnemesh.client.browsing_calls import BrowsingCalls
-from mnemesh.client.connection import Connection, Destination, Route, SubscriptionState
 from mnemesh.client.conversations import acting_user
+from mnemesh.client.destination import Destination
 from mnemesh.client.drafts import DraftLike, as_memory_draft
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.file_imports import FileImports
@@ -86,6 +84,7 @@ from mnemesh.client.results import (
     Removal,
     StoredConversation,
 )
+from mnemesh.client.route import Route
 from mnemesh.client.session_calls import SessionCalls, message_fields
 from mnemesh.client.values import DEFAULT_VISIBILITY, Default
 from mnemesh.client.watching import News, result_of
@@ -95,6 +94,7 @@ from mnemesh.generated.operations import Api
 
 if TYPE_CHECKING:
     from mnemesh import types
+    from mnemesh.client.connection import Connection, SubscriptionState
 
 CONNECT_TIMEOUT_S: Final = 30.0
 MAX_EVENTS: Final = 1_000
@@ -128,6 +128,10 @@ async def open_client(
 
     Raises InvalidArgument for a wrong address.
     """
+    import anyio
+
+    from mnemesh.client.connection import Connection
+
     destination = destination_of(
         address, agent, token, fingerprint, connect_timeout_s, require_user
     )
@@ -226,7 +230,12 @@ class Client(BrowsingCalls, FileImports, ItemCalls, SessionCalls):
     @property
     def api(self) -> Api:
         """All operations of the node, such as `await client.api.list_agents()`."""
-        return Api(self._invoke)
+        return Api(self._invoke_api)
+
+    async def _invoke_api(
+        self, operation: str, kind: Callable[[], Any], fields: Mapping[str, Any], *, is_read: bool
+    ) -> Any:
+        return await self._invoke(operation, kind(), fields, is_read=is_read)
 
     @property
     def node(self) -> messages.Welcome | None:
@@ -815,9 +824,7 @@ class Subscription(Generic[News]):
 
     async def __anext__(self) -> News:
         state = self._state
-        if state.inbox.has_message:
-            await checkpoint()  # so that credit is sent while a consumer works through the queue
-        state.inbox.begin_wait()
+        await state.begin_wait()
         while True:
             self._connection.replenish(state)
             if state.inbox.has_message:

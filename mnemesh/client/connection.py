@@ -5,58 +5,42 @@
 
 from __future__ import annotations
 
-import logging
 import math
+import sys
 import time
-from collections.abc import Sequence
-from pathlib import Path
-from typing import Final, Protocol
+from functools import cached_property
+from typing import Final
 
 import anyio
 import anyio.abc
 import msgspec
 from anyio import Event  # here, since anyio would import it during the first call
+from anyio.lowlevel import checkpoint
 
 from mnemesh.client.address import NodeAddress
 from mnemesh.client.attempts import Attempts, Backoff
-from mnemesh.client.dialing import (
-    BROKEN,
-    READ_BYTES,
-    Link,
-    connection_lost,
-    dial,
-    is_permanent,
-    open_ready,
-    refusal,
-)
+from mnemesh.client.destination import PING_S, SILENCE_S, WATCH_S, Destination
+from mnemesh.client.dialing import BROKEN, Link, dial, open_ready
 from mnemesh.client.exceptions import (
     ClientError,
     Closed,
-    NodeUnavailable,
     ProtocolError,
 )
-from mnemesh.client.pending_request import PendingRequest, pending_request
+from mnemesh.client.faults import connection_lost, interrupted, is_permanent, refusal
+from mnemesh.client.pending_request import PendingRequest
 from mnemesh.client.repeatable import TRANSIENT
 from mnemesh.client.requests import Request
 from mnemesh.client.watching import LISTEN_S, Confirmation, Inbox, Numbered
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import (
+    READ_BYTES,
     FrameBuffer,
     encode,
     read_reply,
 )
-from mnemesh.versions import restart_notice
-
-log = logging.getLogger(__name__)
 
 MAX_UNSENT: Final = 4 << 20
 """Bytes of queued, unsent requests above which new requests wait."""
-PING_S: Final = 30.0
-SILENCE_S: Final = 90.0
-"""Seconds without data, while replies are pending, after which the node counts as unreachable.
-Longer than any request takes."""
-WATCH_S: Final = 0.5
-"""Seconds between checks of a process, if there are other addresses to change to."""
 STABLE_S: Final = 5.0
 """Seconds of uptime after which a connection resets the reconnect backoff and deadline."""
 RESUBSCRIBE_S: Final = 1.0
@@ -93,6 +77,12 @@ class SubscriptionState:
         self.inbox.receive(message, empty_at)
         self.wake()
 
+    async def begin_wait(self) -> None:
+        """Note that the consumer is ready for the next delivery."""
+        if self.inbox.has_message:
+            await checkpoint()  # so that credit is sent while a consumer works through the queue
+        self.inbox.begin_wait()
+
     def refused_for(self, now: float) -> float:
         """Record a refusal; returns the seconds since the first of the consecutive refusals."""
         if now - self._refused_last > 10 * RESUBSCRIBE_S:
@@ -109,70 +99,6 @@ class SubscriptionState:
         """Notify the task that waits for a change."""
         self.changed.set()
         self.changed = Event()
-
-
-MAX_DELAY_MS: Final = 1_000
-"""A smaller difference between two clocks may be the time that a message has taken."""
-
-
-class Destination:
-    """The node that a client calls, and what its connections have learnt about it."""
-
-    def __init__(
-        self,
-        addresses: Sequence[NodeAddress],
-        hello: messages.Hello,
-        connect_timeout_s: float,
-        *,
-        require_user: bool = False,
-    ) -> None:
-        self.addresses = addresses
-        self.hello = hello
-        self.timeout_s = connect_timeout_s
-        self.require_user = require_user
-        """It is kept here, since all clients that are derived from one share its destination."""
-        self.welcome: messages.Welcome | None = None
-        self.node_time = 0
-        """The last time that the node has told."""
-        self.clock_offset_ms = 0
-        """How far the clock of a node on another machine is ahead, if by more than a second."""
-        self._notice: str | None = None
-        """Set while the local node has another version than this client."""
-
-    def greeted(self, address: NodeAddress, welcome: messages.Welcome) -> None:
-        """Record the welcome of a new connection."""
-        self.welcome = welcome
-        self.node_time = welcome.time
-        offset_ms = welcome.now_ms - time.time_ns() // 1_000_000
-        is_skewed = address.path is None and abs(offset_ms) > MAX_DELAY_MS
-        self.clock_offset_ms = offset_ms if is_skewed else 0
-        notice = None if address.path is None else restart_notice(str(Path(address.path).parent))
-        if notice is not None and notice != self._notice:
-            log.warning("mnemesh: %s", ClientError(notice))  # a reader's log withholds plain texts
-        self._notice = notice
-
-    def attempts(self, request: Request, now: float) -> Attempts:
-        """The attempts of a call that begins now."""
-        return Attempts(now, self.timeout_s, is_repeatable=request.is_repeatable)
-
-    def may_begin_anew(self, reply: messages.Failed, attempts: Attempts) -> bool:
-        """Whether a refused request is a late write that is sent again at once."""
-        if not isinstance(reply, messages.Late):
-            return False
-        self.node_time = reply.time
-        return attempts.begin_anew()
-
-
-class Route(Protocol):
-    """How the calls of a `Client` get to its node."""
-
-    destination: Destination
-
-    def current(self) -> Connection:
-        """The connection of the caller's event loop."""
-
-    async def request(self, request: Request) -> messages.Result:
-        """See `Connection.request`."""
 
 
 class Connection:
@@ -204,6 +130,17 @@ class Connection:
         self._was_refused = False
         """Whether the node has called itself unavailable since the last check."""
         self._tasks: anyio.abc.TaskGroup | None = None
+
+    @cached_property
+    def _request_type(self) -> type[PendingRequest]:
+        """That of the running event loop, so that neither library imports the other."""
+        if "trio" in sys.modules and sys.modules["trio"].lowlevel.in_trio_run():
+            from mnemesh.client.trio_request import TrioRequest
+
+            return TrioRequest
+        from mnemesh.client.asyncio_request import AsyncioRequest
+
+        return AsyncioRequest
 
     def current(self) -> Connection:
         """See `Route.current`."""
@@ -262,7 +199,7 @@ class Connection:
     async def _once(self, request: Request, attempts: Attempts) -> messages.Reply | None:
         self._check_open()
         number = self._next_id()
-        pending = pending_request(number, request, attempts)
+        pending = self._request_type(number, request, attempts)
         while self._unsent > MAX_UNSENT:
             self._is_full = True
             await self._room.wait()
@@ -520,11 +457,6 @@ class Connection:
     def _next_id(self) -> int:
         self._number = self._number % ((1 << 32) - 1) + 1
         return self._number
-
-
-def interrupted(address: NodeAddress) -> NodeUnavailable:
-    """The error of a request that must not be sent again after its connection has ended."""
-    return NodeUnavailable(f"the connection to {address} was lost; the call may have taken effect")
 
 
 def _is_unavailable(failed: messages.Failed) -> bool:

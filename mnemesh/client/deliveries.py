@@ -16,8 +16,8 @@ from typing import Final, Generic, Self, cast
 from mnemesh.client.attempts import Backoff
 from mnemesh.client.blocking_route import BlockingRoute
 from mnemesh.client.blocking_socket import REQUEST_ID, BlockingSocket
-from mnemesh.client.dialing import is_permanent, refusal
 from mnemesh.client.exceptions import ClientError, Closed, ProtocolError
+from mnemesh.client.faults import is_permanent, refusal
 from mnemesh.client.watching import (
     LISTEN_S,
     Confirmation,

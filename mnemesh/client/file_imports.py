@@ -13,9 +13,6 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from importlib import import_module
 from typing import Any
 
-import anyio.from_thread
-import anyio.to_thread
-
 from mnemesh.client.arguments import as_tuple, wrong_type
 from mnemesh.client.exceptions import ClientError, InvalidArgument
 from mnemesh.client.imported_files import FileImport, ImportedFiles, Source
@@ -78,6 +75,9 @@ class FileImports(ABC):
 
         if self._is_blocking:
             return _run(lambda *call: _finished(invoke(*call)), given)
+        import anyio.from_thread
+        import anyio.to_thread
+
         return await anyio.to_thread.run_sync(
             _run, lambda *call: anyio.from_thread.run(invoke, *call), given
         )

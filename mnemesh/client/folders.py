@@ -6,7 +6,6 @@ import json
 import os
 import shlex
 import stat
-import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -31,6 +30,8 @@ def short_socket_path(path: str) -> Iterator[str]:
     if len(os.fsencode(path)) <= MAX_PATH_BYTES:
         yield path
         return
+    import tempfile
+
     file = Path(path).absolute()
     room = MAX_PATH_BYTES - len(os.fsencode(f"/mnemesh-12345678/d/{file.name}"))
     root = None if len(os.fsencode(tempfile.gettempdir())) <= room else "/tmp"  # noqa: S108

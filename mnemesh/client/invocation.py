@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
@@ -12,7 +11,6 @@ import msgspec
 
 from mnemesh.client.api_fields import filter_fields, input_json
 from mnemesh.client.arguments import as_tuple, in_range
-from mnemesh.client.connection import Route
 from mnemesh.client.conversations import (
     VISITOR,
     Use,
@@ -22,11 +20,13 @@ from mnemesh.client.conversations import (
     is_without_user,
     may_have_lost_block,
 )
-from mnemesh.client.exceptions import ClientError, InvalidArgument, ProtocolError
+from mnemesh.client.exceptions import InvalidArgument, ProtocolError
+from mnemesh.client.log import warn
 from mnemesh.client.recall_filters import FiltersLike
 from mnemesh.client.records import convert, decode
 from mnemesh.client.repeatable import is_repeatable
 from mnemesh.client.requests import Actor, Request
+from mnemesh.client.route import Route
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.messages import Users
 from mnemesh.generated.repeatable import READS
@@ -34,7 +34,6 @@ from mnemesh.generated.repeatable import READS
 if TYPE_CHECKING:
     from mnemesh import types
 
-log = logging.getLogger(__name__)
 
 NDJSON: Final = "application/x-ndjson"
 MAX_SEQ: Final = (1 << 63) - 1
@@ -131,7 +130,7 @@ def _warn_of_leftovers(erasure: types.ErasureInfo) -> None:
         places = " ".join(each.text for each in known[:MAX_NAMED_LEFTOVERS])
         remedies = " ".join(dict.fromkeys(each.remedy for each in known[:MAX_NAMED_LEFTOVERS]))
         text = f"the user is not erased completely. {places} {remedies}"
-        log.warning("mnemesh: %s", ClientError(text))  # a reader's log withholds plain texts
+        warn(__name__, text)
 
 
 def for_acting_user(

@@ -12,6 +12,7 @@ from typing import TypeVar
 import trio
 
 from mnemesh.client.connection import Connection
+from mnemesh.client.destination import Destination
 from mnemesh.client.exceptions import ClientError, Closed
 
 R = TypeVar("R")
@@ -20,8 +21,8 @@ R = TypeVar("R")
 class LoopThread:
     """Runs a connection in a thread, from the first use until `close`."""
 
-    def __init__(self, connection: Connection) -> None:
-        self.connection = connection
+    def __init__(self, destination: Destination) -> None:
+        self.connection = Connection(destination)
         self._is_closed = False
         self._changing = threading.RLock()  # a signal handler may close the client
         self._thread: threading.Thread | None = None

@@ -1,15 +1,12 @@
-"""Requests that await a reply, for trio and for asyncio.
+"""A request that awaits its reply; there is a subclass for trio, and one for asyncio.
 
-They wake the waiting task directly: an event would cost a fifth of the client's time for a recall
+Each wakes the waiting task directly: an event would cost a fifth of the client's time for a recall
 that searches by vector alone.
 """
 
 from __future__ import annotations
 
-import asyncio
 from abc import ABC, abstractmethod
-
-import trio
 
 from mnemesh.client.attempts import Attempts
 from mnemesh.client.exceptions import ClientError
@@ -48,53 +45,3 @@ class PendingRequest(ABC):
 
     @abstractmethod
     def _wake(self) -> None: ...
-
-
-class TrioRequest(PendingRequest):
-    """A pending request of a trio task."""
-
-    __slots__ = ("_task",)
-
-    def __init__(self, number: int, request: Request, attempts: Attempts) -> None:
-        super().__init__(number, request, attempts)
-        self._task: trio.lowlevel.Task | None = None
-
-    async def wait(self) -> None:
-        if self.is_settled:
-            await trio.lowlevel.checkpoint()
-            return
-        self._task = trio.lowlevel.current_task()
-        await trio.lowlevel.wait_task_rescheduled(self._abort)
-
-    def _wake(self) -> None:
-        task = self._task
-        self._task = None
-        if task is not None:
-            trio.lowlevel.reschedule(task)
-
-    def _abort(self, _raise_cancel: object) -> trio.lowlevel.Abort:
-        self._task = None
-        return trio.lowlevel.Abort.SUCCEEDED
-
-
-class AsyncioRequest(PendingRequest):
-    """A pending request of an asyncio task."""
-
-    __slots__ = ("_settled",)
-
-    def __init__(self, number: int, request: Request, attempts: Attempts) -> None:
-        super().__init__(number, request, attempts)
-        self._settled: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-
-    async def wait(self) -> None:
-        await self._settled
-
-    def _wake(self) -> None:
-        if not self._settled.done():  # already done if the waiter was cancelled
-            self._settled.set_result(None)
-
-
-def pending_request(number: int, request: Request, attempts: Attempts) -> PendingRequest:
-    """Create a pending request for the running async library, trio or asyncio."""
-    kind = TrioRequest if trio.lowlevel.in_trio_run() else AsyncioRequest
-    return kind(number, request, attempts)

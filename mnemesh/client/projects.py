@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, cast
 import msgspec
 
 from mnemesh.client.arguments import Lifetime, Moment, lifetime_ms, user_text, wrong_type
-from mnemesh.client.connection import Destination
+from mnemesh.client.destination import Destination
 from mnemesh.client.exceptions import Refused
 from mnemesh.client.wire.messages import Welcome
 from mnemesh.generated.operations import Api

@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 from weakref import WeakSet
 
 from mnemesh.client.blocking_socket import BlockingSocket, dial
-from mnemesh.client.connection import Destination
+from mnemesh.client.destination import Destination
 from mnemesh.client.exceptions import ClientError, Closed
 
 MAX_SOCKETS: Final = 8

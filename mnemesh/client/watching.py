@@ -7,7 +7,6 @@ asked again. To make that rare, the node gets only as much credit as the consume
 
 from __future__ import annotations
 
-import logging
 import time
 from collections import deque
 from collections.abc import Callable
@@ -15,11 +14,10 @@ from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
+from mnemesh.client.log import warn
 from mnemesh.client.records import decode
 from mnemesh.client.results import Delivery, MemoryRecord, Removal
 from mnemesh.client.wire import messages
-
-log = logging.getLogger(__name__)
 
 MAX_WAIT_S: Final = 0.1
 """Seconds that a message may wait in the client's socket and queue before it is stale."""
@@ -172,9 +170,9 @@ def _report_gap(reply: messages.Watching) -> int:
     """Log that deliveries were purged before they were read, if any were; returns their number."""
     if not reply.missed:
         return 0
-    log.warning(
-        "the watch has missed %d deliveries after number %d, which the node no longer keeps",
-        reply.missed,
-        reply.after,
+    warn(
+        __name__,
+        f"the watch has missed {reply.missed} deliveries after number {reply.after}, "
+        "which the node no longer keeps",
     )
     return reply.missed

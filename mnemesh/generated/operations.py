@@ -6,12 +6,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from datetime import date, datetime, timedelta
-from typing import Any, Literal
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Literal
 
-import mnemesh.types
-from mnemesh import types
 from mnemesh.client.api_method import Awaited, Blocking, api_method
 from mnemesh.client.values import ItemDraft, MemoryDraft, RecallFilters
+
+if TYPE_CHECKING:
+    import mnemesh.types
+else:  # it loads `mnemesh.types` on first use, and the command line needs none of them
+    mnemesh = import_module("mnemesh")
 
 
 class Operations:
@@ -35,7 +39,7 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         general: bool | None = None,
-    ) -> types.AliasAdded:
+    ) -> mnemesh.types.AliasAdded:
         """Add another name of an entity.
 
         Another name of an entity.
@@ -44,7 +48,7 @@ class Operations:
         """
         return self._invoke(
             "add_alias",
-            mnemesh.types.AliasAdded,
+            lambda: mnemesh.types.AliasAdded,
             {
                 "entity": entity,
                 "agent_id": agent_id,
@@ -75,7 +79,7 @@ class Operations:
         source_id: str | None = None,
         source_path: str | None = None,
         general: bool | None = None,
-    ) -> types.AssertionAdded:
+    ) -> mnemesh.types.AssertionAdded:
         """Add what somebody said about an entity.
 
         What `speaker` said about an entity, with evidence or a source.
@@ -84,7 +88,7 @@ class Operations:
         """
         return self._invoke(
             "add_assertion",
-            mnemesh.types.AssertionAdded,
+            lambda: mnemesh.types.AssertionAdded,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -105,7 +109,7 @@ class Operations:
         )
 
     @api_method
-    def add_key_holder(self, name: str, *, node_id: str) -> types.KeyHolders:
+    def add_key_holder(self, name: str, *, node_id: str) -> mnemesh.types.KeyHolders:
         """Give a connected member the project key, so that it can admit, revoke and erase too.
 
         A member of the project `name`, by its name or id.
@@ -114,7 +118,7 @@ class Operations:
         """
         return self._invoke(
             "add_key_holder",
-            mnemesh.types.KeyHolders,
+            lambda: mnemesh.types.KeyHolders,
             {"name": name, "node_id": node_id},
             is_read=False,
         )
@@ -142,7 +146,7 @@ class Operations:
         ],
         received: datetime | date | str | None = None,
         identity_checked: bool | None = None,
-    ) -> types.RequestInfo:
+    ) -> mnemesh.types.RequestInfo:
         """Register a data subject request; the answer is due a month after it was received.
 
         A request: the reference of its external case file, its legal basis, and when it arrived.
@@ -151,7 +155,7 @@ class Operations:
         """
         return self._invoke(
             "add_request",
-            mnemesh.types.RequestInfo,
+            lambda: mnemesh.types.RequestInfo,
             {
                 "reference": reference,
                 "basis": basis,
@@ -169,7 +173,7 @@ class Operations:
         certificate_pem: str,
         address: str | None = None,
         domain: str | None = None,
-    ) -> types.Admitted:
+    ) -> mnemesh.types.Admitted:
         """Admit a node to a project; the invitation is for that node.
 
         A node to admit to the project `name`; peers dial it at `address`, a `host:port`.
@@ -178,7 +182,7 @@ class Operations:
         """
         return self._invoke(
             "admit_node",
-            mnemesh.types.Admitted,
+            lambda: mnemesh.types.Admitted,
             {
                 "name": name,
                 "certificate_pem": certificate_pem,
@@ -202,7 +206,7 @@ class Operations:
         home: str | None = None,
         after: str | None = None,
         memories: Sequence[Mapping[str, Any]] | None = None,
-    ) -> types.AgentAdopted:
+    ) -> mnemesh.types.AgentAdopted:
         """Become the home of an agent that moves here, or whose node is lost.
 
         An agent of another node: its private `key`, and what `move_agent` returned beside it.
@@ -214,7 +218,7 @@ class Operations:
         """
         return self._invoke(
             "adopt_agent",
-            mnemesh.types.AgentAdopted,
+            lambda: mnemesh.types.AgentAdopted,
             {
                 "key": key,
                 "name": name,
@@ -231,13 +235,16 @@ class Operations:
         )
 
     @api_method
-    def agent_identity(self, *, agent_id: str | None = None) -> types.IdentityFiles:
+    def agent_identity(self, *, agent_id: str | None = None) -> mnemesh.types.IdentityFiles:
         """The identity files of an agent and its user; not available to project credentials.
 
         HTTP: `GET /api/identity`. Access: recall.
         """
         return self._invoke(
-            "agent_identity", mnemesh.types.IdentityFiles, {"agent_id": agent_id}, is_read=True
+            "agent_identity",
+            lambda: mnemesh.types.IdentityFiles,
+            {"agent_id": agent_id},
+            is_read=True,
         )
 
     @api_method
@@ -245,7 +252,7 @@ class Operations:
         self,
         *,
         session: str,
-        messages: Sequence[types.MessageInput],
+        messages: Sequence[mnemesh.types.MessageInput],
         agent_id: str | None = None,
         user_id: str | None = None,
         harness: str | None = None,
@@ -262,7 +269,7 @@ class Operations:
         imported: bool | None = None,
         by_time: bool | None = None,
         captured_at: datetime | date | str | None = None,
-    ) -> types.AppendedTurns:
+    ) -> mnemesh.types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
         New messages, or a history that ends with them; system messages are left out.
@@ -285,7 +292,7 @@ class Operations:
         """
         return self._invoke(
             "append_turns",
-            mnemesh.types.AppendedTurns,
+            lambda: mnemesh.types.AppendedTurns,
             {
                 "session": session,
                 "agent_id": agent_id,
@@ -312,7 +319,7 @@ class Operations:
     @api_method
     def approve_proposal(
         self, proposal: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.ProposalInfo:
+    ) -> mnemesh.types.ProposalInfo:
         """Apply a pending operation.
 
         One proposal.
@@ -321,7 +328,7 @@ class Operations:
         """
         return self._invoke(
             "approve_proposal",
-            mnemesh.types.ProposalInfo,
+            lambda: mnemesh.types.ProposalInfo,
             {"proposal": proposal, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
@@ -329,7 +336,7 @@ class Operations:
     @api_method
     def archive_assertion(
         self, assertion: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.AssertionArchived:
+    ) -> mnemesh.types.AssertionArchived:
         """Delete an assertion.
 
         One assertion.
@@ -338,13 +345,13 @@ class Operations:
         """
         return self._invoke(
             "archive_assertion",
-            mnemesh.types.AssertionArchived,
+            lambda: mnemesh.types.AssertionArchived,
             {"assertion": assertion, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
     @api_method
-    def audit_graph(self, *, repair: bool | None = None) -> types.IndexAudit:
+    def audit_graph(self, *, repair: bool | None = None) -> mnemesh.types.IndexAudit:
         """Compare the in-memory index with the database, and repair differences if requested.
 
         `repair` also corrects the differences.
@@ -352,7 +359,7 @@ class Operations:
         HTTP: `POST /api/audit/graph`. Access: admin.
         """
         return self._invoke(
-            "audit_graph", mnemesh.types.IndexAudit, {"repair": repair}, is_read=False
+            "audit_graph", lambda: mnemesh.types.IndexAudit, {"repair": repair}, is_read=False
         )
 
     @api_method
@@ -363,14 +370,14 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         as_of: datetime | date | str | None = None,
-    ) -> types.AspectList:
+    ) -> mnemesh.types.AspectList:
         """The aspects of the entity in the query string.
 
         HTTP: `GET /api/knowledge/navigation/aspects`. Access: recall.
         """
         return self._invoke(
             "browse_aspects",
-            mnemesh.types.AspectList,
+            lambda: mnemesh.types.AspectList,
             {"agent_id": agent_id, "user_id": user_id, "entity": entity, "as_of": as_of},
             is_read=True,
         )
@@ -385,14 +392,14 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         as_of: datetime | date | str | None = None,
-    ) -> types.ClaimList:
+    ) -> mnemesh.types.ClaimList:
         """The claims of a group.
 
         HTTP: `GET /api/knowledge/navigation/claims`. Access: recall.
         """
         return self._invoke(
             "browse_claims",
-            mnemesh.types.ClaimList,
+            lambda: mnemesh.types.ClaimList,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -439,7 +446,7 @@ class Operations:
         pinned: bool | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.EntityPage:
+    ) -> mnemesh.types.EntityPage:
         """List entities, as the first step of navigation.
 
         Defaults: `limit=50`.
@@ -447,7 +454,7 @@ class Operations:
         """
         return self._invoke(
             "browse_entities",
-            mnemesh.types.EntityPage,
+            lambda: mnemesh.types.EntityPage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -463,14 +470,14 @@ class Operations:
     @api_method
     def browse_entity(
         self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.EntityOverview:
+    ) -> mnemesh.types.EntityOverview:
         """The entity with a name or an alias.
 
         HTTP: `GET /api/knowledge/navigation/entity`. Access: recall.
         """
         return self._invoke(
             "browse_entity",
-            mnemesh.types.EntityOverview,
+            lambda: mnemesh.types.EntityOverview,
             {"agent_id": agent_id, "user_id": user_id, "entity": entity},
             is_read=True,
         )
@@ -484,14 +491,14 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         as_of: datetime | date | str | None = None,
-    ) -> types.GroupList:
+    ) -> mnemesh.types.GroupList:
         """The groups of claims in an aspect.
 
         HTTP: `GET /api/knowledge/navigation/groups`. Access: recall.
         """
         return self._invoke(
             "browse_groups",
-            mnemesh.types.GroupList,
+            lambda: mnemesh.types.GroupList,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -518,7 +525,7 @@ class Operations:
         version: int | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.ValuePage:
+    ) -> mnemesh.types.ValuePage:
         """The values of the claims in the query string.
 
         Defaults: `status='active'`, `limit=50`.
@@ -526,7 +533,7 @@ class Operations:
         """
         return self._invoke(
             "browse_values",
-            mnemesh.types.ValuePage,
+            lambda: mnemesh.types.ValuePage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -545,12 +552,14 @@ class Operations:
         )
 
     @api_method
-    def cancel_model_switch(self) -> types.CancelledSwitch:
+    def cancel_model_switch(self) -> mnemesh.types.CancelledSwitch:
         """Cancel a switch of the embedding model, and delete the vectors that it has made.
 
         HTTP: `DELETE /api/model/switch`. Access: admin.
         """
-        return self._invoke("cancel_model_switch", mnemesh.types.CancelledSwitch, {}, is_read=False)
+        return self._invoke(
+            "cancel_model_switch", lambda: mnemesh.types.CancelledSwitch, {}, is_read=False
+        )
 
     @api_method
     def change_ontology(
@@ -571,7 +580,7 @@ class Operations:
         general: bool | None = None,
         dry_run: bool | None = None,
         propose: bool | None = None,
-    ) -> types.ChangeMade:
+    ) -> mnemesh.types.ChangeMade:
         """Apply, try or propose one operation on the knowledge graph.
 
         One operation: applied, tried with `dry_run`, or stored for a decision with `propose`.
@@ -580,7 +589,7 @@ class Operations:
         """
         return self._invoke(
             "change_ontology",
-            mnemesh.types.ChangeMade,
+            lambda: mnemesh.types.ChangeMade,
             {
                 "source_kind": source_kind,
                 "source_id": source_id,
@@ -604,7 +613,7 @@ class Operations:
     @api_method
     def change_ontology_batch(
         self,
-        operations: Sequence[types.ChangeItem],
+        operations: Sequence[mnemesh.types.ChangeItem],
         *,
         source_kind: str | None = None,
         source_id: str | None = None,
@@ -615,7 +624,7 @@ class Operations:
         general: bool | None = None,
         dry_run: bool | None = None,
         propose: bool | None = None,
-    ) -> types.ChangesMade:
+    ) -> mnemesh.types.ChangesMade:
         """Apply, try or propose up to 500 operations on the knowledge graph.
 
         Up to 500 operations in order, applied together or not at all.
@@ -626,7 +635,7 @@ class Operations:
         """
         return self._invoke(
             "change_ontology_batch",
-            mnemesh.types.ChangesMade,
+            lambda: mnemesh.types.ChangesMade,
             {
                 "source_kind": source_kind,
                 "source_id": source_id,
@@ -666,7 +675,7 @@ class Operations:
             "unfounded",
         ]
         | None = None,
-    ) -> types.RequestInfo:
+    ) -> mnemesh.types.RequestInfo:
         """Record that the identity was checked, extend the time, or record the decision.
 
         What was done about a request: identity checked, time extended, or answered.
@@ -677,7 +686,7 @@ class Operations:
         """
         return self._invoke(
             "change_request",
-            mnemesh.types.RequestInfo,
+            lambda: mnemesh.types.RequestInfo,
             {
                 "id": id,
                 "identity_checked": identity_checked,
@@ -693,7 +702,7 @@ class Operations:
     @api_method
     def check_graph(
         self, *, agent_id: str | None = None, user_id: str | None = None, limit: int | None = None
-    ) -> types.GraphHygiene:
+    ) -> mnemesh.types.GraphHygiene:
         """Doubtful and duplicate entities of the knowledge graph.
 
         Defaults: `limit=50`.
@@ -701,7 +710,7 @@ class Operations:
         """
         return self._invoke(
             "check_graph",
-            mnemesh.types.GraphHygiene,
+            lambda: mnemesh.types.GraphHygiene,
             {"agent_id": agent_id, "user_id": user_id, "limit": limit},
             is_read=True,
         )
@@ -709,11 +718,11 @@ class Operations:
     @api_method
     def check_import(
         self,
-        lines: Sequence[types.ImportLine],
+        lines: Sequence[mnemesh.types.ImportLine],
         *,
-        usage: Sequence[types.UsageInput] | None = None,
+        usage: Sequence[mnemesh.types.UsageInput] | None = None,
         user_id: str | None = None,
-    ) -> types.CheckedImport:
+    ) -> mnemesh.types.CheckedImport:
         """Check what an import of these lines would do, without storing anything.
 
         Lines of a dry-run import; `usage` comes from the response for the preceding lines.
@@ -722,18 +731,18 @@ class Operations:
         """
         return self._invoke(
             "check_import",
-            mnemesh.types.CheckedImport,
+            lambda: mnemesh.types.CheckedImport,
             {"lines": lines, "usage": usage, "user_id": user_id},
             is_read=False,
         )
 
     @api_method
-    def check_ledger(self) -> types.LedgerReport:
+    def check_ledger(self) -> mnemesh.types.LedgerReport:
         """Compare every entry of the ledger with the one before, the file copy and the signed head.
 
         HTTP: `POST /api/ledger/check`. Access: audit.
         """
-        return self._invoke("check_ledger", mnemesh.types.LedgerReport, {}, is_read=False)
+        return self._invoke("check_ledger", lambda: mnemesh.types.LedgerReport, {}, is_read=False)
 
     @api_method
     def claim_evidence(
@@ -750,7 +759,7 @@ class Operations:
         status: Literal["active", "superseded", "deleted", "all"] | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.EvidencePage:
+    ) -> mnemesh.types.EvidencePage:
         """The evidence of each value of a claim.
 
         Defaults: `kind='attribute'`, `status='all'`, `limit=20`.
@@ -758,7 +767,7 @@ class Operations:
         """
         return self._invoke(
             "claim_evidence",
-            mnemesh.types.EvidencePage,
+            lambda: mnemesh.types.EvidencePage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -788,7 +797,7 @@ class Operations:
         user_id: str | None = None,
         as_of: datetime | date | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
-    ) -> types.ClaimInfo:
+    ) -> mnemesh.types.ClaimInfo:
         """One value of a claim by its number.
 
         Defaults: `kind='attribute'`.
@@ -796,7 +805,7 @@ class Operations:
         """
         return self._invoke(
             "claim_version",
-            mnemesh.types.ClaimInfo,
+            lambda: mnemesh.types.ClaimInfo,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -823,7 +832,7 @@ class Operations:
         user_id: str | None = None,
         as_of: datetime | date | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
-    ) -> types.ValuePage:
+    ) -> mnemesh.types.ValuePage:
         """All values of a claim with their evidence, the newest first.
 
         Defaults: `kind='attribute'`.
@@ -831,7 +840,7 @@ class Operations:
         """
         return self._invoke(
             "claim_versions",
-            mnemesh.types.ValuePage,
+            lambda: mnemesh.types.ValuePage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -846,14 +855,16 @@ class Operations:
         )
 
     @api_method
-    def clean_files(self, id: str) -> types.ErasureInfo:
+    def clean_files(self, id: str) -> mnemesh.types.ErasureInfo:
         """Rewrite the database files to remove the bytes of erased rows; requests wait.
 
         One erasure.
 
         HTTP: `POST /api/erasures/{id}/physical`. Access: erase.
         """
-        return self._invoke("clean_files", mnemesh.types.ErasureInfo, {"id": id}, is_read=False)
+        return self._invoke(
+            "clean_files", lambda: mnemesh.types.ErasureInfo, {"id": id}, is_read=False
+        )
 
     @api_method
     def collect_user(
@@ -864,7 +875,7 @@ class Operations:
         project: str | None = None,
         all_agents: bool | None = None,
         subject_request: int | None = None,
-    ) -> Sequence[types.ExportLine | types.UserRecord]:
+    ) -> Sequence[mnemesh.types.ExportLine | mnemesh.types.UserRecord]:
         """Export a user's memories and other records from every node that allows this one.
 
         A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
@@ -877,7 +888,7 @@ class Operations:
         """
         return self._invoke(
             "collect_user",
-            list[mnemesh.types.ExportLine | mnemesh.types.UserRecord],
+            lambda: list[mnemesh.types.ExportLine | mnemesh.types.UserRecord],
             {
                 "user_id": user_id,
                 "agent_id": agent_id,
@@ -891,7 +902,7 @@ class Operations:
     @api_method
     def configure_gossip(
         self, *, name: str | None = None, listen: str | None = None, advertise: str | None = None
-    ) -> types.GossipIdentity:
+    ) -> mnemesh.types.GossipIdentity:
         """Name this node or make it listen for peers, at once and in agent.yaml.
 
         New values of `gossip.name`, `gossip.listen` and `gossip.advertise`; omitted ones stay.
@@ -900,7 +911,7 @@ class Operations:
         """
         return self._invoke(
             "configure_gossip",
-            mnemesh.types.GossipIdentity,
+            lambda: mnemesh.types.GossipIdentity,
             {"name": name, "listen": listen, "advertise": advertise},
             is_read=False,
         )
@@ -914,7 +925,7 @@ class Operations:
         propose: bool | None = None,
         use_model: bool | None = None,
         limit: int | None = None,
-    ) -> types.GraphReview:
+    ) -> mnemesh.types.GraphReview:
         """Find entities to merge, and waiting proposals that exclude each other.
 
         The newest waiting proposals to compare; `propose` stores the merges for a decision.
@@ -926,7 +937,7 @@ class Operations:
         """
         return self._invoke(
             "consolidate",
-            mnemesh.types.GraphReview,
+            lambda: mnemesh.types.GraphReview,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -954,7 +965,7 @@ class Operations:
         now: datetime | date | str | None = None,
         folder: str | None = None,
         deadline_ms: int | None = None,
-        filters: RecallFilters | types.HitFilters | None = None,
+        filters: RecallFilters | mnemesh.types.HitFilters | None = None,
         as_of: datetime | date | str | None = None,
         repository: str | None = None,
         include_unassigned: bool | None = None,
@@ -964,7 +975,7 @@ class Operations:
         short_ids: bool | None = None,
         explain: bool | None = None,
         hidden: Sequence[int] | None = None,
-    ) -> types.PromptContext:
+    ) -> mnemesh.types.PromptContext:
         """What a model should know to answer a prompt, as one text within a budget of tokens.
 
         The prompt, usually the user's last message, and the budget for its context.
@@ -989,7 +1000,7 @@ class Operations:
         """
         return self._invoke(
             "context",
-            mnemesh.types.PromptContext,
+            lambda: mnemesh.types.PromptContext,
             {
                 "query": query,
                 "max_tokens": max_tokens,
@@ -1018,19 +1029,19 @@ class Operations:
         )
 
     @api_method
-    def copies(self, id: str) -> types.MemoryCopies:
+    def copies(self, id: str) -> mnemesh.types.MemoryCopies:
         """The peers that hold a memory, and where this node sent it; no content.
 
         HTTP: `GET /api/memory/{id}/copies`. Access: diagnostics.
         """
-        return self._invoke("copies", mnemesh.types.MemoryCopies, {"id": id}, is_read=True)
+        return self._invoke("copies", lambda: mnemesh.types.MemoryCopies, {"id": id}, is_read=True)
 
     @api_method
     def copy_matches(
         self,
         *,
         memories: Sequence[str] | None = None,
-        elsewhere: Sequence[types.MatchesAt] | None = None,
+        elsewhere: Sequence[mnemesh.types.MatchesAt] | None = None,
         not_searched: Sequence[str] | None = None,
         words: Sequence[str] | None = None,
         subject_request: int | None = None,
@@ -1047,7 +1058,7 @@ class Operations:
         """
         return self._invoke(
             "copy_matches",
-            bytes,
+            lambda: bytes,
             {
                 "memories": memories,
                 "elsewhere": elsewhere,
@@ -1080,7 +1091,7 @@ class Operations:
         """
         return self._invoke(
             "copy_user",
-            bytes,
+            lambda: bytes,
             {
                 "user_id": user_id,
                 "agent_id": agent_id,
@@ -1092,7 +1103,9 @@ class Operations:
         )
 
     @api_method
-    def create_project(self, name: str, *, exist_ok: bool | None = None) -> types.ProjectInfo:
+    def create_project(
+        self, name: str, *, exist_ok: bool | None = None
+    ) -> mnemesh.types.ProjectInfo:
         """Create a project with this node as its first member.
 
         A project to create; with `exist_ok`, one of that name is returned instead of an error.
@@ -1101,7 +1114,7 @@ class Operations:
         """
         return self._invoke(
             "create_project",
-            mnemesh.types.ProjectInfo,
+            lambda: mnemesh.types.ProjectInfo,
             {"name": name, "exist_ok": exist_ok},
             is_read=False,
         )
@@ -1109,7 +1122,7 @@ class Operations:
     @api_method
     def declare_wiped(
         self, name: str, *, node_id: str, undo: bool | None = None
-    ) -> types.NodeWiped:
+    ) -> mnemesh.types.NodeWiped:
         """Declare that a revoked node has no data of a project any more.
 
         A node that was revoked from the project `name`, by its last name or its id.
@@ -1118,7 +1131,7 @@ class Operations:
         """
         return self._invoke(
             "declare_wiped",
-            mnemesh.types.NodeWiped,
+            lambda: mnemesh.types.NodeWiped,
             {"name": name, "node_id": node_id, "undo": undo},
             is_read=False,
         )
@@ -1130,13 +1143,13 @@ class Operations:
         id: str | None = None,
         ids: Sequence[str] | None = None,
         query: str | None = None,
-        filters: RecallFilters | types.OwnFilters | None = None,
+        filters: RecallFilters | mnemesh.types.OwnFilters | None = None,
         dry_run: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         all_users: bool | None = None,
         reason: str | None = None,
-    ) -> types.DeletedIds | types.Matches | types.Candidates:
+    ) -> mnemesh.types.DeletedIds | mnemesh.types.Matches | mnemesh.types.Candidates:
         """Delete memories, which can be recovered for a time; peers delete their copies at once.
 
         The memories to delete: `id`, `ids`, or all of the agent's that match `filters`.
@@ -1149,7 +1162,7 @@ class Operations:
         """
         return self._invoke(
             "delete",
-            mnemesh.types.DeletedIds | mnemesh.types.Matches | mnemesh.types.Candidates,
+            lambda: mnemesh.types.DeletedIds | mnemesh.types.Matches | mnemesh.types.Candidates,
             {
                 "id": id,
                 "ids": ids,
@@ -1167,14 +1180,14 @@ class Operations:
     @api_method
     def delete_items(
         self,
-        keys: Sequence[types.KeyInput],
+        keys: Sequence[mnemesh.types.KeyInput],
         *,
         shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         namespace: Sequence[str] | None = None,
         if_version: str | None = None,
-    ) -> types.Count:
+    ) -> mnemesh.types.Count:
         """Delete items by key, or a whole namespace; returns how many existed.
 
         Items by namespace and key; with `shared`, those of colleagues too.
@@ -1186,7 +1199,7 @@ class Operations:
         """
         return self._invoke(
             "delete_items",
-            mnemesh.types.Count,
+            lambda: mnemesh.types.Count,
             {
                 "keys": keys,
                 "shared": shared,
@@ -1204,7 +1217,7 @@ class Operations:
 
         HTTP: `GET /openapi.json`. Access: authenticated.
         """
-        return self._invoke("describe", dict[str, Any], {}, is_read=True)
+        return self._invoke("describe", lambda: dict[str, Any], {}, is_read=True)
 
     @api_method
     def diff(
@@ -1221,7 +1234,7 @@ class Operations:
         short_ids: bool | None = None,
         until: datetime | date | str | None = None,
         cursor: str | None = None,
-    ) -> types.Excerpts:
+    ) -> mnemesh.types.Excerpts:
         """The sections of a file or thread that were added, changed or removed between two times.
 
         A file or thread, and its changes from `since` on and before `until`, by default until now.
@@ -1233,7 +1246,7 @@ class Operations:
         """
         return self._invoke(
             "diff",
-            mnemesh.types.Excerpts,
+            lambda: mnemesh.types.Excerpts,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -1256,7 +1269,7 @@ class Operations:
 
         HTTP: `GET /docs`. Access: authenticated.
         """
-        return self._invoke("docs_page", str, {}, is_read=True)
+        return self._invoke("docs_page", lambda: str, {}, is_read=True)
 
     @api_method
     def draw_graph(
@@ -1297,7 +1310,7 @@ class Operations:
         | None = None,
         min_mentions: int | None = None,
         entity: str | None = None,
-    ) -> types.GraphSketch:
+    ) -> mnemesh.types.GraphSketch:
         """The knowledge graph for a drawing, with the graphs that other agents share.
 
         Defaults: `limit=150`, `max_aspects_per_entity=6`, `max_attributes_per_aspect=4`,
@@ -1306,7 +1319,7 @@ class Operations:
         """
         return self._invoke(
             "draw_graph",
-            mnemesh.types.GraphSketch,
+            lambda: mnemesh.types.GraphSketch,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -1329,7 +1342,7 @@ class Operations:
         user_id: str | None = None,
         limit: int | None = None,
         link_limit: int | None = None,
-    ) -> types.GraphNetwork:
+    ) -> mnemesh.types.GraphNetwork:
         """Thousands of entities and the links between them, without their claims.
 
         Defaults: `limit=10000`, `link_limit=20000`.
@@ -1337,19 +1350,19 @@ class Operations:
         """
         return self._invoke(
             "draw_network",
-            mnemesh.types.GraphNetwork,
+            lambda: mnemesh.types.GraphNetwork,
             {"agent_id": agent_id, "user_id": user_id, "limit": limit, "link_limit": link_limit},
             is_read=True,
         )
 
     @api_method
-    def end_restriction(self, id: int) -> types.PlacedRestriction:
+    def end_restriction(self, id: int) -> mnemesh.types.PlacedRestriction:
         """Lift one restriction. Its memories stay hidden as far as another one covers them.
 
         HTTP: `DELETE /api/restrictions/{id}`. Access: erase.
         """
         return self._invoke(
-            "end_restriction", mnemesh.types.PlacedRestriction, {"id": id}, is_read=False
+            "end_restriction", lambda: mnemesh.types.PlacedRestriction, {"id": id}, is_read=False
         )
 
     @api_method
@@ -1364,7 +1377,7 @@ class Operations:
         scrub: bool | None = None,
         entities: Sequence[str] | None = None,
         captured_at: datetime | date | str | None = None,
-    ) -> types.SessionInfo:
+    ) -> mnemesh.types.SessionInfo:
         """End a session; without a summary it gets an extractive one.
 
         `summary` replaces the session's summary, and `entities` its checkpoint.
@@ -1377,7 +1390,7 @@ class Operations:
         """
         return self._invoke(
             "end_session",
-            mnemesh.types.SessionInfo,
+            lambda: mnemesh.types.SessionInfo,
             {
                 "session": session,
                 "agent_id": agent_id,
@@ -1400,7 +1413,7 @@ class Operations:
         since: datetime | date | str | None = None,
         min_comparisons: int | None = None,
         limit: int | None = None,
-    ) -> types.HealthList:
+    ) -> mnemesh.types.HealthList:
         """How often what contexts said about each entity was what the prompts asked for.
 
         Defaults: `min_comparisons=3`, `limit=50`.
@@ -1408,7 +1421,7 @@ class Operations:
         """
         return self._invoke(
             "entity_health",
-            mnemesh.types.HealthList,
+            lambda: mnemesh.types.HealthList,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -1422,7 +1435,7 @@ class Operations:
     @api_method
     def erase(
         self,
-        scope: types.ScopeInput,
+        scope: mnemesh.types.ScopeInput,
         *,
         basis: Literal[
             "contract",
@@ -1443,7 +1456,7 @@ class Operations:
         dry_run: bool | None = None,
         assert_absent: bool | None = None,
         approve: str | None = None,
-    ) -> types.ErasureInfo:
+    ) -> mnemesh.types.ErasureInfo:
         """Erase a scope, or return its running or finished erasure.
 
         The scope to erase; `approve` is the id of another credential's request for the same.
@@ -1453,7 +1466,7 @@ class Operations:
         """
         return self._invoke(
             "erase",
-            mnemesh.types.ErasureInfo,
+            lambda: mnemesh.types.ErasureInfo,
             {
                 "basis": basis,
                 "by": by,
@@ -1492,7 +1505,7 @@ class Operations:
         dry_run: bool | None = None,
         approve: str | None = None,
         wait: bool | None = None,
-    ) -> types.ErasureInfo:
+    ) -> mnemesh.types.ErasureInfo:
         """Erase an agent of this node with all its memories, on all nodes.
 
         The agent to erase, by name or id; `approve` is as for `erase`.
@@ -1502,7 +1515,7 @@ class Operations:
         """
         return self._invoke(
             "erase_agent",
-            mnemesh.types.ErasureInfo,
+            lambda: mnemesh.types.ErasureInfo,
             {
                 "basis": basis,
                 "by": by,
@@ -1539,13 +1552,13 @@ class Operations:
         subject_request: int | None = None,
         dry_run: bool | None = None,
         memories: Sequence[str] | None = None,
-        elsewhere: Sequence[types.MemoriesElsewhere] | None = None,
+        elsewhere: Sequence[mnemesh.types.MemoriesElsewhere] | None = None,
         not_searched: Sequence[str] | None = None,
-        filters: RecallFilters | types.OwnFilters | None = None,
+        filters: RecallFilters | mnemesh.types.OwnFilters | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         partial: bool | None = None,
-    ) -> types.ErasureInfo:
+    ) -> mnemesh.types.ErasureInfo:
         """Erase memories and logged questions at all nodes, or return the erasure of the same ones.
 
         The memories and logged questions to erase, such as those about a person.
@@ -1565,7 +1578,7 @@ class Operations:
         """
         return self._invoke(
             "erase_selection",
-            mnemesh.types.ErasureInfo,
+            lambda: mnemesh.types.ErasureInfo,
             {
                 "basis": basis,
                 "by": by,
@@ -1585,7 +1598,7 @@ class Operations:
         )
 
     @api_method
-    def erase_self(self, scope: types.ScopeInput) -> types.ErasureInfo:
+    def erase_self(self, scope: mnemesh.types.ScopeInput) -> mnemesh.types.ErasureInfo:
         """Erase the agent that the token is for, or return the erasure that this token began.
 
         The agent of the token; it is named, so that an empty request erases nothing.
@@ -1593,7 +1606,7 @@ class Operations:
         HTTP: `POST /api/erasures/self`. Access: forget.
         """
         return self._invoke(
-            "erase_self", mnemesh.types.ErasureInfo, {"scope": scope}, is_read=False
+            "erase_self", lambda: mnemesh.types.ErasureInfo, {"scope": scope}, is_read=False
         )
 
     @api_method
@@ -1623,7 +1636,7 @@ class Operations:
         all_agents: bool | None = None,
         assert_absent: bool | None = None,
         wait: bool | None = None,
-    ) -> types.ErasureInfo:
+    ) -> mnemesh.types.ErasureInfo:
         """Erase everything that an agent or project stores for a user, with its copies on other
         nodes.
 
@@ -1638,7 +1651,7 @@ class Operations:
         """
         return self._invoke(
             "erase_user",
-            mnemesh.types.ErasureInfo,
+            lambda: mnemesh.types.ErasureInfo,
             {
                 "basis": basis,
                 "by": by,
@@ -1657,31 +1670,33 @@ class Operations:
         )
 
     @api_method
-    def erasure_addenda(self, id: str) -> types.Addenda:
+    def erasure_addenda(self, id: str) -> mnemesh.types.Addenda:
         """Signed additions after the certificate, such as late receipts.
 
         HTTP: `GET /api/erasures/{id}/addenda`. Access: erase or audit.
         """
-        return self._invoke("erasure_addenda", mnemesh.types.Addenda, {"id": id}, is_read=True)
+        return self._invoke(
+            "erasure_addenda", lambda: mnemesh.types.Addenda, {"id": id}, is_read=True
+        )
 
     @api_method
-    def erasure_certificate(self, id: str) -> types.SignedDocument:
+    def erasure_certificate(self, id: str) -> mnemesh.types.SignedDocument:
         """The signed certificate: what was erased on this node, and what is pending.
 
         HTTP: `GET /api/erasures/{id}/certificate`. Access: erase or audit.
         """
         return self._invoke(
-            "erasure_certificate", mnemesh.types.SignedDocument, {"id": id}, is_read=True
+            "erasure_certificate", lambda: mnemesh.types.SignedDocument, {"id": id}, is_read=True
         )
 
     @api_method
-    def erasure_closure(self, id: str) -> types.SignedDocument:
+    def erasure_closure(self, id: str) -> mnemesh.types.SignedDocument:
         """The signed closure, which states for each peer whether it had answered.
 
         HTTP: `GET /api/erasures/{id}/closure`. Access: erase or audit.
         """
         return self._invoke(
-            "erasure_closure", mnemesh.types.SignedDocument, {"id": id}, is_read=True
+            "erasure_closure", lambda: mnemesh.types.SignedDocument, {"id": id}, is_read=True
         )
 
     @api_method
@@ -1690,15 +1705,17 @@ class Operations:
 
         HTTP: `GET /api/erasures/{id}/evidence`. Access: erase or audit.
         """
-        return self._invoke("erasure_evidence", bytes, {"id": id}, is_read=True)
+        return self._invoke("erasure_evidence", lambda: bytes, {"id": id}, is_read=True)
 
     @api_method
-    def erasure_head(self, id: str) -> types.SignedDocument:
+    def erasure_head(self, id: str) -> mnemesh.types.SignedDocument:
         """The signed tree head of the ledger that the proof refers to.
 
         HTTP: `GET /api/erasures/{id}/head`. Access: erase or audit.
         """
-        return self._invoke("erasure_head", mnemesh.types.SignedDocument, {"id": id}, is_read=True)
+        return self._invoke(
+            "erasure_head", lambda: mnemesh.types.SignedDocument, {"id": id}, is_read=True
+        )
 
     @api_method
     def erasure_log(self, id: str) -> Sequence[dict[str, Any]]:
@@ -1706,7 +1723,7 @@ class Operations:
 
         HTTP: `GET /api/erasures/{id}/log`. Access: erase or audit.
         """
-        return self._invoke("erasure_log", list[dict[str, Any]], {"id": id}, is_read=True)
+        return self._invoke("erasure_log", lambda: list[dict[str, Any]], {"id": id}, is_read=True)
 
     @api_method
     def erasure_page(self, id: str) -> str:
@@ -1714,32 +1731,36 @@ class Operations:
 
         HTTP: `GET /api/erasures/{id}/page`. Access: erase or audit.
         """
-        return self._invoke("erasure_page", str, {"id": id}, is_read=True)
+        return self._invoke("erasure_page", lambda: str, {"id": id}, is_read=True)
 
     @api_method
-    def erasure_proof(self, id: str) -> types.LedgerProof:
+    def erasure_proof(self, id: str) -> mnemesh.types.LedgerProof:
         """The inclusion proof of the certificate's ledger entry.
 
         HTTP: `GET /api/erasures/{id}/proof`. Access: erase or audit.
         """
-        return self._invoke("erasure_proof", mnemesh.types.LedgerProof, {"id": id}, is_read=True)
+        return self._invoke(
+            "erasure_proof", lambda: mnemesh.types.LedgerProof, {"id": id}, is_read=True
+        )
 
     @api_method
-    def erasure_receipts(self, id: str) -> types.Receipts:
+    def erasure_receipts(self, id: str) -> mnemesh.types.Receipts:
         """The signed receipts of the peers, and the notices that they answer.
 
         HTTP: `GET /api/erasures/{id}/receipts`. Access: erase or audit.
         """
-        return self._invoke("erasure_receipts", mnemesh.types.Receipts, {"id": id}, is_read=True)
+        return self._invoke(
+            "erasure_receipts", lambda: mnemesh.types.Receipts, {"id": id}, is_read=True
+        )
 
     @api_method
-    def erasure_trust(self, id: str) -> dict[str, types.TrustedKey]:
+    def erasure_trust(self, id: str) -> dict[str, mnemesh.types.TrustedKey]:
         """The public keys that verify the documents.
 
         HTTP: `GET /api/erasures/{id}/trust`. Access: erase or audit.
         """
         return self._invoke(
-            "erasure_trust", dict[str, mnemesh.types.TrustedKey], {"id": id}, is_read=True
+            "erasure_trust", lambda: dict[str, mnemesh.types.TrustedKey], {"id": id}, is_read=True
         )
 
     @api_method
@@ -1752,7 +1773,7 @@ class Operations:
         as_of: datetime | date | str | None = None,
         aspect: str | None = None,
         max_tokens: int | None = None,
-    ) -> types.ExpandedEntity:
+    ) -> mnemesh.types.ExpandedEntity:
         """What is known about an entity, the most important first.
 
         An entity, or one aspect of it, in up to `max_tokens` tokens of 4 characters.
@@ -1762,7 +1783,7 @@ class Operations:
         """
         return self._invoke(
             "expand_entity",
-            mnemesh.types.ExpandedEntity,
+            lambda: mnemesh.types.ExpandedEntity,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -1785,7 +1806,7 @@ class Operations:
         time_range: Literal["last_week", "last_month"] | None = None,
         since: datetime | date | str | None = None,
         max_results: int | None = None,
-    ) -> types.EntitySessions:
+    ) -> mnemesh.types.EntitySessions:
         """The summaries of the sessions that were about an entity.
 
         The sessions about an entity: one `session`, or those active in `time_range` or `since`.
@@ -1795,7 +1816,7 @@ class Operations:
         """
         return self._invoke(
             "expand_sessions",
-            mnemesh.types.EntitySessions,
+            lambda: mnemesh.types.EntitySessions,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -1820,7 +1841,7 @@ class Operations:
         user_id: str | None = None,
         as_of: datetime | date | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
-    ) -> types.ClaimExplanation:
+    ) -> mnemesh.types.ClaimExplanation:
         """All that is known about a claim: values, evidence, contradictions, and assertions.
 
         Defaults: `kind='attribute'`.
@@ -1828,7 +1849,7 @@ class Operations:
         """
         return self._invoke(
             "explain_claim",
-            mnemesh.types.ClaimExplanation,
+            lambda: mnemesh.types.ClaimExplanation,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -1843,13 +1864,13 @@ class Operations:
         )
 
     @api_method
-    def explain_delivery(self, id: str) -> types.DeliveryReport:
+    def explain_delivery(self, id: str) -> mnemesh.types.DeliveryReport:
         """Explain why a memory did or did not go to each member of its project and each agent.
 
         HTTP: `GET /api/memory/{id}/deliveries`. Access: admin.
         """
         return self._invoke(
-            "explain_delivery", mnemesh.types.DeliveryReport, {"id": id}, is_read=True
+            "explain_delivery", lambda: mnemesh.types.DeliveryReport, {"id": id}, is_read=True
         )
 
     @api_method
@@ -1859,14 +1880,14 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         all_users: bool | None = None,
-    ) -> Sequence[types.ExportLine]:
+    ) -> Sequence[mnemesh.types.ExportLine]:
         """Export the memories of an agent or of one user, with their history and knowledge graph.
 
         HTTP: `GET /api/memory/export`. Access: recall.
         """
         return self._invoke(
             "export_memories",
-            list[mnemesh.types.ExportLine],
+            lambda: list[mnemesh.types.ExportLine],
             {"agent_id": agent_id, "user_id": user_id, "all_users": all_users},
             is_read=True,
         )
@@ -1879,7 +1900,7 @@ class Operations:
         agent_id: str | None = None,
         project: str | None = None,
         all_agents: bool | None = None,
-    ) -> Sequence[types.ExportLine]:
+    ) -> Sequence[mnemesh.types.ExportLine]:
         """Export the memories that this node holds for a user, private and restricted ones too.
 
         A user of one agent, of all agents in a `project`, or of `all_agents` with data here.
@@ -1888,7 +1909,7 @@ class Operations:
         """
         return self._invoke(
             "export_user",
-            list[mnemesh.types.ExportLine],
+            lambda: list[mnemesh.types.ExportLine],
             {
                 "user_id": user_id,
                 "agent_id": agent_id,
@@ -1906,7 +1927,7 @@ class Operations:
         agent_id: str | None = None,
         project: str | None = None,
         all_agents: bool | None = None,
-    ) -> Sequence[types.UserRecord]:
+    ) -> Sequence[mnemesh.types.UserRecord]:
         """Export the rows that an erasure of the user would delete here and `export_user` omits.
 
         A user of one agent, of all agents in a `project`, or of `all_agents` with data here.
@@ -1915,7 +1936,7 @@ class Operations:
         """
         return self._invoke(
             "export_user_records",
-            list[mnemesh.types.UserRecord],
+            lambda: list[mnemesh.types.UserRecord],
             {
                 "user_id": user_id,
                 "agent_id": agent_id,
@@ -1935,7 +1956,7 @@ class Operations:
         propose: bool | None = None,
         use_model: bool | None = None,
         limit: int | None = None,
-    ) -> types.ExtractedFacts:
+    ) -> mnemesh.types.ExtractedFacts:
         """Find entities, claims and links in stored texts, and propose them if asked.
 
         The id of a memory, a source id, or a sequence such as an imported file; a prefix
@@ -1948,7 +1969,7 @@ class Operations:
         """
         return self._invoke(
             "extract_facts",
-            mnemesh.types.ExtractedFacts,
+            lambda: mnemesh.types.ExtractedFacts,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -1972,10 +1993,10 @@ class Operations:
         max_tokens: int | None = None,
         now: datetime | date | str | None = None,
         short_ids: bool | None = None,
-        filters: RecallFilters | types.HitFilters | None = None,
+        filters: RecallFilters | mnemesh.types.HitFilters | None = None,
         include_superseded: bool | None = None,
         cursor: str | None = None,
-    ) -> types.Excerpts:
+    ) -> mnemesh.types.Excerpts:
         """The lines that contain a string, with their files and headings.
 
         A string on one line, whose letter case does not matter.
@@ -1990,7 +2011,7 @@ class Operations:
         """
         return self._invoke(
             "find",
-            mnemesh.types.Excerpts,
+            lambda: mnemesh.types.Excerpts,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -2016,7 +2037,7 @@ class Operations:
         include_general: bool | None = None,
         all_users: bool | None = None,
         who: Sequence[str] | None = None,
-    ) -> types.Speakers:
+    ) -> mnemesh.types.Speakers:
         """The stored spellings of speakers' names, for the filter `who`, which compares exactly.
 
         Defaults: `include_general=True`.
@@ -2024,7 +2045,7 @@ class Operations:
         """
         return self._invoke(
             "find_speakers",
-            mnemesh.types.Speakers,
+            lambda: mnemesh.types.Speakers,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -2038,7 +2059,7 @@ class Operations:
     @api_method
     def find_users(
         self, *, contains: str | None = None, limit: int | None = None
-    ) -> types.FoundUsers:
+    ) -> mnemesh.types.FoundUsers:
         """Find users by a part of their id, among all agents that the caller may erase.
 
         `contains` is a part of the ids, in any letter case; spaces around it are ignored.
@@ -2048,7 +2069,7 @@ class Operations:
         """
         return self._invoke(
             "find_users",
-            mnemesh.types.FoundUsers,
+            lambda: mnemesh.types.FoundUsers,
             {"contains": contains, "limit": limit},
             is_read=False,
         )
@@ -2060,13 +2081,13 @@ class Operations:
         id: str | None = None,
         ids: Sequence[str] | None = None,
         query: str | None = None,
-        filters: RecallFilters | types.OwnFilters | None = None,
+        filters: RecallFilters | mnemesh.types.OwnFilters | None = None,
         dry_run: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         all_users: bool | None = None,
         reason: str | None = None,
-    ) -> types.ForgottenIds | types.Matches | types.Candidates:
+    ) -> mnemesh.types.ForgottenIds | mnemesh.types.Matches | mnemesh.types.Candidates:
         """Remove memories permanently, here and at every peer.
 
         The memories to delete: `id`, `ids`, or all of the agent's that match `filters`.
@@ -2079,7 +2100,7 @@ class Operations:
         """
         return self._invoke(
             "forget",
-            mnemesh.types.ForgottenIds | mnemesh.types.Matches | mnemesh.types.Candidates,
+            lambda: mnemesh.types.ForgottenIds | mnemesh.types.Matches | mnemesh.types.Candidates,
             {
                 "id": id,
                 "ids": ids,
@@ -2102,7 +2123,7 @@ class Operations:
         consent_in: str | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
-    ) -> types.ForgottenExchanges:
+    ) -> mnemesh.types.ForgottenExchanges:
         """Forget a user's memories, each message with its repetitions and their replies.
 
         The `ids` of a user's memories, as a model has named them.
@@ -2114,7 +2135,7 @@ class Operations:
         """
         return self._invoke(
             "forget_exchanges",
-            mnemesh.types.ForgottenExchanges,
+            lambda: mnemesh.types.ForgottenExchanges,
             {"ids": ids, "consent_in": consent_in, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
@@ -2122,7 +2143,7 @@ class Operations:
     @api_method
     def forget_session(
         self, session: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.ForgottenSession:
+    ) -> mnemesh.types.ForgottenSession:
         """Forget a session with its turns and summary, here and at every peer.
 
         A session by its key, which the caller chooses.
@@ -2131,7 +2152,7 @@ class Operations:
         """
         return self._invoke(
             "forget_session",
-            mnemesh.types.ForgottenSession,
+            lambda: mnemesh.types.ForgottenSession,
             {"session": session, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
@@ -2139,7 +2160,7 @@ class Operations:
     @api_method
     def forget_user_graph(
         self, user_id: str, *, agent_id: str | None = None
-    ) -> types.ForgottenGraph:
+    ) -> mnemesh.types.ForgottenGraph:
         """Permanently remove a user's entities, aliases, links, tasks and proposals, after a move.
 
         A user of one agent.
@@ -2148,7 +2169,7 @@ class Operations:
         """
         return self._invoke(
             "forget_user_graph",
-            mnemesh.types.ForgottenGraph,
+            lambda: mnemesh.types.ForgottenGraph,
             {"user_id": user_id, "agent_id": agent_id},
             is_read=False,
         )
@@ -2161,14 +2182,14 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         include_superseded: bool | None = None,
-    ) -> types.MemoryInfo:
+    ) -> mnemesh.types.MemoryInfo:
         """One memory.
 
         HTTP: `GET /api/memory/{id}`. Access: recall.
         """
         return self._invoke(
             "get",
-            mnemesh.types.MemoryInfo,
+            lambda: mnemesh.types.MemoryInfo,
             {
                 "id": id,
                 "agent_id": agent_id,
@@ -2179,24 +2200,26 @@ class Operations:
         )
 
     @api_method
-    def get_agent(self, name: str) -> types.AgentInfo:
+    def get_agent(self, name: str) -> mnemesh.types.AgentInfo:
         """One agent by name or id.
 
         HTTP: `GET /api/agents/{name}`. Access: recall.
         """
-        return self._invoke("get_agent", mnemesh.types.AgentInfo, {"name": name}, is_read=True)
+        return self._invoke(
+            "get_agent", lambda: mnemesh.types.AgentInfo, {"name": name}, is_read=True
+        )
 
     @api_method
     def get_assertion(
         self, assertion: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.AssertionInfo:
+    ) -> mnemesh.types.AssertionInfo:
         """What somebody said, by its id.
 
         HTTP: `GET /api/ontology/assertions/{assertion}`. Access: recall.
         """
         return self._invoke(
             "get_assertion",
-            mnemesh.types.AssertionInfo,
+            lambda: mnemesh.types.AssertionInfo,
             {"assertion": assertion, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
@@ -2204,14 +2227,14 @@ class Operations:
     @api_method
     def get_contradiction(
         self, contradiction: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.ContradictionInfo:
+    ) -> mnemesh.types.ContradictionInfo:
         """A contradiction by its id.
 
         HTTP: `GET /api/ontology/contradictions/{contradiction}`. Access: recall.
         """
         return self._invoke(
             "get_contradiction",
-            mnemesh.types.ContradictionInfo,
+            lambda: mnemesh.types.ContradictionInfo,
             {"contradiction": contradiction, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
@@ -2219,37 +2242,39 @@ class Operations:
     @api_method
     def get_entity(
         self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.EntityOverview:
+    ) -> mnemesh.types.EntityOverview:
         """One entity with the numbers of its aspects, claims and links.
 
         HTTP: `GET /api/knowledge/entities/{entity}`. Access: recall.
         """
         return self._invoke(
             "get_entity",
-            mnemesh.types.EntityOverview,
+            lambda: mnemesh.types.EntityOverview,
             {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
     @api_method
-    def get_erasure(self, id: str) -> types.ErasureInfo:
+    def get_erasure(self, id: str) -> mnemesh.types.ErasureInfo:
         """The state of an erasure. For a user, it checks anew whether the request is `complete`.
 
         HTTP: `GET /api/erasures/{id}`. Access: erase or audit.
         """
-        return self._invoke("get_erasure", mnemesh.types.ErasureInfo, {"id": id}, is_read=True)
+        return self._invoke(
+            "get_erasure", lambda: mnemesh.types.ErasureInfo, {"id": id}, is_read=True
+        )
 
     @api_method
     def get_evidence(
         self, proposal: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.ProposalEvidence:
+    ) -> mnemesh.types.ProposalEvidence:
         """What an operation is based on: its quotes, and the texts that they are from.
 
         HTTP: `GET /api/ontology/proposals/{proposal}/evidence`. Access: recall.
         """
         return self._invoke(
             "get_evidence",
-            mnemesh.types.ProposalEvidence,
+            lambda: mnemesh.types.ProposalEvidence,
             {"proposal": proposal, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
@@ -2257,13 +2282,13 @@ class Operations:
     @api_method
     def get_items(
         self,
-        keys: Sequence[types.KeyInput],
+        keys: Sequence[mnemesh.types.KeyInput],
         *,
         shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         refresh_ttl: bool | None = None,
-    ) -> types.ItemList:
+    ) -> mnemesh.types.ItemList:
         """Items by key; missing ones are left out.
 
         Items by namespace and key; with `refresh_ttl` their lifetimes restart.
@@ -2273,7 +2298,7 @@ class Operations:
         """
         return self._invoke(
             "get_items",
-            mnemesh.types.ItemList,
+            lambda: mnemesh.types.ItemList,
             {
                 "keys": keys,
                 "shared": shared,
@@ -2287,14 +2312,14 @@ class Operations:
     @api_method
     def get_link(
         self, link: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.LinkHistory:
+    ) -> mnemesh.types.LinkHistory:
         """A link with its changes and their evidence.
 
         HTTP: `GET /api/ontology/links/{link}/evidence`. Access: recall.
         """
         return self._invoke(
             "get_link",
-            mnemesh.types.LinkHistory,
+            lambda: mnemesh.types.LinkHistory,
             {"link": link, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
@@ -2308,7 +2333,7 @@ class Operations:
         user_id: str | None = None,
         all_users: bool | None = None,
         include_superseded: bool | None = None,
-    ) -> types.MemoriesById:
+    ) -> mnemesh.types.MemoriesById:
         """Up to 200 memories by id.
 
         Memories by id; those that were replaced only with `include_superseded`.
@@ -2317,7 +2342,7 @@ class Operations:
         """
         return self._invoke(
             "get_many",
-            mnemesh.types.MemoriesById,
+            lambda: mnemesh.types.MemoriesById,
             {
                 "ids": ids,
                 "agent_id": agent_id,
@@ -2329,43 +2354,49 @@ class Operations:
         )
 
     @api_method
-    def get_model(self) -> types.EmbeddingModelState:
+    def get_model(self) -> mnemesh.types.EmbeddingModelState:
         """The embedding model, and the progress of a switch.
 
         HTTP: `GET /api/model`. Access: diagnostics.
         """
-        return self._invoke("get_model", mnemesh.types.EmbeddingModelState, {}, is_read=True)
+        return self._invoke(
+            "get_model", lambda: mnemesh.types.EmbeddingModelState, {}, is_read=True
+        )
 
     @api_method
-    def get_project(self, name: str) -> types.ProjectInfo:
+    def get_project(self, name: str) -> mnemesh.types.ProjectInfo:
         """One project by name or id, as in the list of projects.
 
         HTTP: `GET /api/projects/{name}`. Access: recall or erase.
         """
-        return self._invoke("get_project", mnemesh.types.ProjectInfo, {"name": name}, is_read=True)
+        return self._invoke(
+            "get_project", lambda: mnemesh.types.ProjectInfo, {"name": name}, is_read=True
+        )
 
     @api_method
     def get_proposal(
         self, proposal: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.ProposalInfo:
+    ) -> mnemesh.types.ProposalInfo:
         """One operation of the log.
 
         HTTP: `GET /api/ontology/proposals/{proposal}`. Access: recall.
         """
         return self._invoke(
             "get_proposal",
-            mnemesh.types.ProposalInfo,
+            lambda: mnemesh.types.ProposalInfo,
             {"proposal": proposal, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
     @api_method
-    def get_request(self, id: int) -> types.RequestDetails:
+    def get_request(self, id: int) -> mnemesh.types.RequestDetails:
         """A request, and the state of the erasures for it.
 
         HTTP: `GET /api/requests/{id}`. Access: erase or audit.
         """
-        return self._invoke("get_request", mnemesh.types.RequestDetails, {"id": id}, is_read=True)
+        return self._invoke(
+            "get_request", lambda: mnemesh.types.RequestDetails, {"id": id}, is_read=True
+        )
 
     @api_method
     def get_session(
@@ -2376,7 +2407,7 @@ class Operations:
         user_id: str | None = None,
         position: int | None = None,
         limit: int | None = None,
-    ) -> types.Transcript:
+    ) -> mnemesh.types.Transcript:
         """A session with its turns, and the context that each prompt received.
 
         Defaults: `limit=100`.
@@ -2384,7 +2415,7 @@ class Operations:
         """
         return self._invoke(
             "get_session",
-            mnemesh.types.Transcript,
+            lambda: mnemesh.types.Transcript,
             {
                 "session": session,
                 "agent_id": agent_id,
@@ -2398,25 +2429,25 @@ class Operations:
     @api_method
     def graph_totals(
         self, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.GraphStats:
+    ) -> mnemesh.types.GraphStats:
         """The size of an agent's knowledge graph.
 
         HTTP: `GET /api/knowledge/stats`. Access: recall.
         """
         return self._invoke(
             "graph_totals",
-            mnemesh.types.GraphStats,
+            lambda: mnemesh.types.GraphStats,
             {"agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
     @api_method
-    def health(self) -> types.Health:
+    def health(self) -> mnemesh.types.Health:
         """Liveness: the uptime in seconds; does not use the database.
 
         HTTP: `GET /health`. Access: open.
         """
-        return self._invoke("health", mnemesh.types.Health, {}, is_read=True)
+        return self._invoke("health", lambda: mnemesh.types.Health, {}, is_read=True)
 
     @api_method
     def history(
@@ -2428,7 +2459,7 @@ class Operations:
         cursor: str | None = None,
         offset: int | None = None,
         limit: int | None = None,
-    ) -> types.MemoryHistory:
+    ) -> mnemesh.types.MemoryHistory:
         """The events of a memory, also of a deleted one.
 
         Defaults: `limit=200`.
@@ -2436,7 +2467,7 @@ class Operations:
         """
         return self._invoke(
             "history",
-            mnemesh.types.MemoryHistory,
+            lambda: mnemesh.types.MemoryHistory,
             {
                 "id": id,
                 "agent_id": agent_id,
@@ -2468,7 +2499,7 @@ class Operations:
         by: str | None = None,
         review_date: datetime | date | str | None = None,
         repeats: int | None = None,
-    ) -> types.HoldInfo:
+    ) -> mnemesh.types.HoldInfo:
         """Protect a user's present and future memories from deletion until the hold is released.
 
         The user whose memories are held, and why. `repeats` is as for `place_hold`.
@@ -2479,7 +2510,7 @@ class Operations:
         """
         return self._invoke(
             "hold_user",
-            mnemesh.types.HoldInfo,
+            lambda: mnemesh.types.HoldInfo,
             {
                 "user_id": user_id,
                 "agent_id": agent_id,
@@ -2495,20 +2526,20 @@ class Operations:
 
     @api_method
     def import_memories(
-        self, lines: Sequence[types.ImportLine | types.ExportLine]
-    ) -> types.ImportReport:
+        self, lines: Sequence[mnemesh.types.ImportLine | mnemesh.types.ExportLine]
+    ) -> mnemesh.types.ImportReport:
         """Store one memory per line; each line has its own result.
 
         HTTP: `POST /api/memory/import`. Access: remember.
         """
         return self._invoke(
-            "import_memories", mnemesh.types.ImportReport, {"lines": lines}, is_read=False
+            "import_memories", lambda: mnemesh.types.ImportReport, {"lines": lines}, is_read=False
         )
 
     @api_method
     def issue_ticket(
         self, name: str, *, ttl_seconds: timedelta | int | None = None, uses: int | None = None
-    ) -> types.NewTicket:
+    ) -> mnemesh.types.NewTicket:
         """Issue a ticket with which another node joins a project.
 
         A ticket to the project `name`, with which `uses` nodes can join.
@@ -2518,7 +2549,7 @@ class Operations:
         """
         return self._invoke(
             "issue_ticket",
-            mnemesh.types.NewTicket,
+            lambda: mnemesh.types.NewTicket,
             {"name": name, "ttl_seconds": ttl_seconds, "uses": uses},
             is_read=False,
         )
@@ -2533,7 +2564,7 @@ class Operations:
         label: str | None = None,
         user_id: str | None = None,
         all_users: bool | None = None,
-    ) -> types.NewToken:
+    ) -> mnemesh.types.NewToken:
         """Issue a bearer token; its text is not stored.
 
         A token to issue; `ttlSeconds` counts from now, a year at most.
@@ -2545,7 +2576,7 @@ class Operations:
         """
         return self._invoke(
             "issue_token",
-            mnemesh.types.NewToken,
+            lambda: mnemesh.types.NewToken,
             {
                 "role": role,
                 "scope": scope,
@@ -2558,7 +2589,7 @@ class Operations:
         )
 
     @api_method
-    def join_project(self, invitation: Mapping[str, Any]) -> types.Joined:
+    def join_project(self, invitation: Mapping[str, Any]) -> mnemesh.types.Joined:
         """Join a project with an invitation.
 
         An invitation as `admit_node` returned it.
@@ -2566,31 +2597,31 @@ class Operations:
         HTTP: `POST /api/projects/join`. Access: admin.
         """
         return self._invoke(
-            "join_project", mnemesh.types.Joined, {"invitation": invitation}, is_read=False
+            "join_project", lambda: mnemesh.types.Joined, {"invitation": invitation}, is_read=False
         )
 
     @api_method
     def last_walk(
         self, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.LastWalk:
+    ) -> mnemesh.types.LastWalk:
         """The knowledge graph traversal of the agent's last recall.
 
         HTTP: `GET /api/knowledge/traversal/status`. Access: recall.
         """
         return self._invoke(
             "last_walk",
-            mnemesh.types.LastWalk,
+            lambda: mnemesh.types.LastWalk,
             {"agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
     @api_method
-    def latency(self) -> dict[str, types.Latency]:
+    def latency(self) -> dict[str, mnemesh.types.Latency]:
         """Durations of the last 1,000 calls of each operation on memories.
 
         HTTP: `GET /api/telemetry/latency`. Access: analytics.
         """
-        return self._invoke("latency", dict[str, mnemesh.types.Latency], {}, is_read=True)
+        return self._invoke("latency", lambda: dict[str, mnemesh.types.Latency], {}, is_read=True)
 
     @api_method
     def ledger_entries(
@@ -2602,37 +2633,43 @@ class Operations:
         HTTP: `GET /api/ledger/entries`. Access: audit.
         """
         return self._invoke(
-            "ledger_entries", list[dict[str, Any]], {"first": first, "limit": limit}, is_read=True
+            "ledger_entries",
+            lambda: list[dict[str, Any]],
+            {"first": first, "limit": limit},
+            is_read=True,
         )
 
     @api_method
     def ledger_growth(
         self, *, old: int | None = None, new: int | None = None
-    ) -> types.ConsistencyProof:
+    ) -> mnemesh.types.ConsistencyProof:
         """The proof that the ledger only grew between two sizes.
 
         Defaults: `old=1`.
         HTTP: `GET /api/ledger/consistency`. Access: audit.
         """
         return self._invoke(
-            "ledger_growth", mnemesh.types.ConsistencyProof, {"old": old, "new": new}, is_read=True
+            "ledger_growth",
+            lambda: mnemesh.types.ConsistencyProof,
+            {"old": old, "new": new},
+            is_read=True,
         )
 
     @api_method
-    def ledger_head(self) -> types.SignedDocument:
+    def ledger_head(self) -> mnemesh.types.SignedDocument:
         """The signed head of this node's ledger.
 
         HTTP: `GET /api/ledger/head`. Access: audit.
         """
-        return self._invoke("ledger_head", mnemesh.types.SignedDocument, {}, is_read=True)
+        return self._invoke("ledger_head", lambda: mnemesh.types.SignedDocument, {}, is_read=True)
 
     @api_method
     def lift_restriction(
         self,
         memories: Sequence[str] | None = None,
         *,
-        elsewhere: Sequence[types.MatchesAt] | None = None,
-    ) -> types.Lifted:
+        elsewhere: Sequence[mnemesh.types.MatchesAt] | None = None,
+    ) -> mnemesh.types.Lifted:
         """Lift the restriction of exactly these memories, or else take them out of each that has
         them.
 
@@ -2642,7 +2679,7 @@ class Operations:
         """
         return self._invoke(
             "lift_restriction",
-            mnemesh.types.Lifted,
+            lambda: mnemesh.types.Lifted,
             {"memories": memories, "elsewhere": elsewhere},
             is_read=False,
         )
@@ -2655,7 +2692,7 @@ class Operations:
         attribute: str,
         agent_id: str | None = None,
         user_id: str | None = None,
-    ) -> types.AssertionLinked:
+    ) -> mnemesh.types.AssertionLinked:
         """Say which claim an assertion is about.
 
         The claim that an assertion is about.
@@ -2664,7 +2701,7 @@ class Operations:
         """
         return self._invoke(
             "link_assertion",
-            mnemesh.types.AssertionLinked,
+            lambda: mnemesh.types.AssertionLinked,
             {
                 "assertion": assertion,
                 "agent_id": agent_id,
@@ -2675,12 +2712,12 @@ class Operations:
         )
 
     @api_method
-    def links(self) -> types.ApiLinks:
+    def links(self) -> mnemesh.types.ApiLinks:
         """Where this API is described; browsers are sent to the web page.
 
         HTTP: `GET /`. Access: open.
         """
-        return self._invoke("links", mnemesh.types.ApiLinks, {}, is_read=True)
+        return self._invoke("links", lambda: mnemesh.types.ApiLinks, {}, is_read=True)
 
     @api_method
     def list(
@@ -2720,7 +2757,7 @@ class Operations:
         cursor: str | None = None,
         offset: int | None = None,
         limit: int | None = None,
-    ) -> types.MemoryList:
+    ) -> mnemesh.types.MemoryList:
         """A page of memories, newest first; those of a sequence, or of a team's run, in order.
 
         `project`: Shared in one of these projects.
@@ -2752,7 +2789,7 @@ class Operations:
         """
         return self._invoke(
             "list",
-            mnemesh.types.MemoryList,
+            lambda: mnemesh.types.MemoryList,
             {
                 "project": project,
                 "type": type,
@@ -2793,24 +2830,24 @@ class Operations:
         )
 
     @api_method
-    def list_agents(self) -> types.AgentList:
+    def list_agents(self) -> mnemesh.types.AgentList:
         """List the agents of this node that the caller may access.
 
         HTTP: `GET /api/agents`. Access: recall or erase.
         """
-        return self._invoke("list_agents", mnemesh.types.AgentList, {}, is_read=True)
+        return self._invoke("list_agents", lambda: mnemesh.types.AgentList, {}, is_read=True)
 
     @api_method
     def list_aliases(
         self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.AliasList:
+    ) -> mnemesh.types.AliasList:
         """The other names of an entity.
 
         HTTP: `GET /api/ontology/entities/{entity}/aliases`. Access: recall.
         """
         return self._invoke(
             "list_aliases",
-            mnemesh.types.AliasList,
+            lambda: mnemesh.types.AliasList,
             {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
@@ -2823,14 +2860,14 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         as_of: datetime | date | str | None = None,
-    ) -> types.AspectList:
+    ) -> mnemesh.types.AspectList:
         """The aspects of an entity.
 
         HTTP: `GET /api/knowledge/entities/{entity}/aspects`. Access: recall.
         """
         return self._invoke(
             "list_aspects",
-            mnemesh.types.AspectList,
+            lambda: mnemesh.types.AspectList,
             {"entity": entity, "agent_id": agent_id, "user_id": user_id, "as_of": as_of},
             is_read=True,
         )
@@ -2848,7 +2885,7 @@ class Operations:
         status: Literal["active", "superseded", "archived", "all"] | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.AssertionPage:
+    ) -> mnemesh.types.AssertionPage:
         """Assertions about entities, the newest first.
 
         Defaults: `status='active'`, `limit=50`.
@@ -2856,7 +2893,7 @@ class Operations:
         """
         return self._invoke(
             "list_assertions",
-            mnemesh.types.AssertionPage,
+            lambda: mnemesh.types.AssertionPage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -2880,7 +2917,7 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         include_general: bool | None = None,
-    ) -> types.MemoryList:
+    ) -> mnemesh.types.MemoryList:
         """The memories from one source, such as a file.
 
         Defaults: `include_general=True`.
@@ -2888,7 +2925,7 @@ class Operations:
         """
         return self._invoke(
             "list_by_source",
-            mnemesh.types.MemoryList,
+            lambda: mnemesh.types.MemoryList,
             {
                 "type": type,
                 "id": id,
@@ -2915,7 +2952,7 @@ class Operations:
         version: int | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.ValuePage:
+    ) -> mnemesh.types.ValuePage:
         """The values of a claim with their evidence, the newest first.
 
         Defaults: `status='active'`, `limit=50`.
@@ -2923,7 +2960,7 @@ class Operations:
         """
         return self._invoke(
             "list_claims",
-            mnemesh.types.ValuePage,
+            lambda: mnemesh.types.ValuePage,
             {
                 "entity": entity,
                 "aspect": aspect,
@@ -2949,7 +2986,7 @@ class Operations:
         user_id: str | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.CommunityPage:
+    ) -> mnemesh.types.CommunityPage:
         """Groups of entities that are linked with each other, the largest first.
 
         Defaults: `limit=50`.
@@ -2957,7 +2994,7 @@ class Operations:
         """
         return self._invoke(
             "list_communities",
-            mnemesh.types.CommunityPage,
+            lambda: mnemesh.types.CommunityPage,
             {"agent_id": agent_id, "user_id": user_id, "limit": limit, "offset": offset},
             is_read=True,
         )
@@ -2965,7 +3002,7 @@ class Operations:
     @api_method
     def list_conflicts(
         self, *, agent_id: str | None = None, user_id: str | None = None, limit: int | None = None
-    ) -> types.ConflictList:
+    ) -> mnemesh.types.ConflictList:
         """Claims for which waiting operations give several values.
 
         Defaults: `limit=500`.
@@ -2973,7 +3010,7 @@ class Operations:
         """
         return self._invoke(
             "list_conflicts",
-            mnemesh.types.ConflictList,
+            lambda: mnemesh.types.ConflictList,
             {"agent_id": agent_id, "user_id": user_id, "limit": limit},
             is_read=True,
         )
@@ -2988,7 +3025,7 @@ class Operations:
         status: Literal["active", "resolved", "all"] | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.ContradictionPage:
+    ) -> mnemesh.types.ContradictionPage:
         """Values of one claim that exclude each other.
 
         Defaults: `status='active'`, `limit=50`.
@@ -2996,7 +3033,7 @@ class Operations:
         """
         return self._invoke(
             "list_contradictions",
-            mnemesh.types.ContradictionPage,
+            lambda: mnemesh.types.ContradictionPage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -3017,7 +3054,7 @@ class Operations:
         review: bool | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.DecisionPage:
+    ) -> mnemesh.types.DecisionPage:
         """New memories that replace, deny or repeat an earlier one.
 
         Defaults: `limit=50`.
@@ -3025,7 +3062,7 @@ class Operations:
         """
         return self._invoke(
             "list_decisions",
-            mnemesh.types.DecisionPage,
+            lambda: mnemesh.types.DecisionPage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -3071,7 +3108,7 @@ class Operations:
         pinned: bool | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.EntityPage:
+    ) -> mnemesh.types.EntityPage:
         """List the entities of an agent's knowledge graph, pinned ones first.
 
         Defaults: `limit=50`.
@@ -3079,7 +3116,7 @@ class Operations:
         """
         return self._invoke(
             "list_entities",
-            mnemesh.types.EntityPage,
+            lambda: mnemesh.types.EntityPage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -3113,7 +3150,7 @@ class Operations:
         | None = None,
         cursor: str | None = None,
         limit: int | None = None,
-    ) -> types.ErasurePage:
+    ) -> mnemesh.types.ErasurePage:
         """Erasures of this node, newest first.
 
         Defaults: `limit=50`.
@@ -3121,7 +3158,7 @@ class Operations:
         """
         return self._invoke(
             "list_erasures",
-            mnemesh.types.ErasurePage,
+            lambda: mnemesh.types.ErasurePage,
             {"state": state, "cursor": cursor, "limit": limit},
             is_read=True,
         )
@@ -3133,7 +3170,7 @@ class Operations:
         released: bool | None = None,
         cursor: str | int | None = None,
         limit: int | None = None,
-    ) -> types.HoldPage:
+    ) -> mnemesh.types.HoldPage:
         """Legal holds of this node, newest first, with the releases that are still on their way.
 
         Defaults: `limit=50`.
@@ -3141,7 +3178,7 @@ class Operations:
         """
         return self._invoke(
             "list_holds",
-            mnemesh.types.HoldPage,
+            lambda: mnemesh.types.HoldPage,
             {"released": released, "cursor": cursor, "limit": limit},
             is_read=True,
         )
@@ -3156,7 +3193,7 @@ class Operations:
         past: bool | None = None,
         commits: bool | None = None,
         after: str | None = None,
-    ) -> types.ImportedPage:
+    ) -> mnemesh.types.ImportedPage:
         """List the memories with a source id of one agent and user, to compare them with the files.
 
         Whose memories are listed, and which.
@@ -3165,7 +3202,7 @@ class Operations:
         """
         return self._invoke(
             "list_imported",
-            mnemesh.types.ImportedPage,
+            lambda: mnemesh.types.ImportedPage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -3186,7 +3223,7 @@ class Operations:
         user_id: str | None = None,
         as_of: datetime | date | str | None = None,
         direction: Literal["incoming", "outgoing", "both"] | None = None,
-    ) -> types.LinkList:
+    ) -> mnemesh.types.LinkList:
         """The links of an entity, the strongest first.
 
         Defaults: `direction='both'`.
@@ -3194,7 +3231,7 @@ class Operations:
         """
         return self._invoke(
             "list_links",
-            mnemesh.types.LinkList,
+            lambda: mnemesh.types.LinkList,
             {
                 "entity": entity,
                 "agent_id": agent_id,
@@ -3217,7 +3254,7 @@ class Operations:
         shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
-    ) -> types.NamespaceList:
+    ) -> mnemesh.types.NamespaceList:
         """The namespaces with items of the agent, or with `shared` also of its colleagues.
 
         Namespaces by their first and last labels, where `*` is any; cut to `max_depth` labels.
@@ -3227,7 +3264,7 @@ class Operations:
         """
         return self._invoke(
             "list_namespaces",
-            mnemesh.types.NamespaceList,
+            lambda: mnemesh.types.NamespaceList,
             {
                 "prefix": prefix,
                 "suffix": suffix,
@@ -3244,25 +3281,25 @@ class Operations:
     @api_method
     def list_pinned_entities(
         self, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.EntityPage:
+    ) -> mnemesh.types.EntityPage:
         """The pinned entities.
 
         HTTP: `GET /api/knowledge/entities/pinned`. Access: recall.
         """
         return self._invoke(
             "list_pinned_entities",
-            mnemesh.types.EntityPage,
+            lambda: mnemesh.types.EntityPage,
             {"agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
     @api_method
-    def list_projects(self) -> types.ProjectList:
+    def list_projects(self) -> mnemesh.types.ProjectList:
         """List the projects of this node that the caller may access.
 
         HTTP: `GET /api/projects`. Access: recall or erase.
         """
-        return self._invoke("list_projects", mnemesh.types.ProjectList, {}, is_read=True)
+        return self._invoke("list_projects", lambda: mnemesh.types.ProjectList, {}, is_read=True)
 
     @api_method
     def list_proposals(
@@ -3275,7 +3312,7 @@ class Operations:
         operation: str | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.ProposalPage:
+    ) -> mnemesh.types.ProposalPage:
         """The log of operations on the knowledge graph, most recently changed first.
 
         Defaults: `limit=50`.
@@ -3283,7 +3320,7 @@ class Operations:
         """
         return self._invoke(
             "list_proposals",
-            mnemesh.types.ProposalPage,
+            lambda: mnemesh.types.ProposalPage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -3303,7 +3340,7 @@ class Operations:
         answered: bool | None = None,
         cursor: str | int | None = None,
         limit: int | None = None,
-    ) -> types.RequestPage:
+    ) -> mnemesh.types.RequestPage:
         """Data subject requests, newest first.
 
         Defaults: `limit=50`.
@@ -3311,7 +3348,7 @@ class Operations:
         """
         return self._invoke(
             "list_requests",
-            mnemesh.types.RequestPage,
+            lambda: mnemesh.types.RequestPage,
             {"answered": answered, "cursor": cursor, "limit": limit},
             is_read=True,
         )
@@ -3319,7 +3356,7 @@ class Operations:
     @api_method
     def list_restricted(
         self, *, cursor: str | None = None, limit: int | None = None, node_id: str | None = None
-    ) -> types.RestrictionPage:
+    ) -> mnemesh.types.RestrictionPage:
         """Restricted memories of this node or of a member, without their texts.
 
         Defaults: `limit=200`.
@@ -3327,7 +3364,7 @@ class Operations:
         """
         return self._invoke(
             "list_restricted",
-            mnemesh.types.RestrictionPage,
+            lambda: mnemesh.types.RestrictionPage,
             {"cursor": cursor, "limit": limit, "node_id": node_id},
             is_read=True,
         )
@@ -3339,7 +3376,7 @@ class Operations:
         released: bool | None = None,
         cursor: str | int | None = None,
         limit: int | None = None,
-    ) -> types.PlacedRestrictions:
+    ) -> mnemesh.types.PlacedRestrictions:
         """The restrictions in force here, newest first, with the lifts that are still on their way.
 
         Defaults: `limit=50`.
@@ -3347,7 +3384,7 @@ class Operations:
         """
         return self._invoke(
             "list_restrictions",
-            mnemesh.types.PlacedRestrictions,
+            lambda: mnemesh.types.PlacedRestrictions,
             {"released": released, "cursor": cursor, "limit": limit},
             is_read=True,
         )
@@ -3362,7 +3399,7 @@ class Operations:
         limit: int | None = None,
         offset: int | None = None,
         cursor: str | None = None,
-    ) -> types.SessionPage:
+    ) -> mnemesh.types.SessionPage:
         """An agent's sessions, the most recently active first.
 
         Defaults: `limit=20`.
@@ -3370,7 +3407,7 @@ class Operations:
         """
         return self._invoke(
             "list_sessions",
-            mnemesh.types.SessionPage,
+            lambda: mnemesh.types.SessionPage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -3383,20 +3420,20 @@ class Operations:
         )
 
     @api_method
-    def list_tickets(self) -> types.TicketList:
+    def list_tickets(self) -> mnemesh.types.TicketList:
         """List the tickets that this node issued.
 
         HTTP: `GET /api/tickets`. Access: admin.
         """
-        return self._invoke("list_tickets", mnemesh.types.TicketList, {}, is_read=True)
+        return self._invoke("list_tickets", lambda: mnemesh.types.TicketList, {}, is_read=True)
 
     @api_method
-    def list_tokens(self) -> types.TokenList:
+    def list_tokens(self) -> mnemesh.types.TokenList:
         """List the newest 1,000 tokens, also expired and revoked ones.
 
         HTTP: `GET /api/auth/tokens`. Access: admin.
         """
-        return self._invoke("list_tokens", mnemesh.types.TokenList, {}, is_read=True)
+        return self._invoke("list_tokens", lambda: mnemesh.types.TokenList, {}, is_read=True)
 
     @api_method
     def list_users(
@@ -3406,7 +3443,7 @@ class Operations:
         contains: str | None = None,
         cursor: str | None = None,
         limit: int | None = None,
-    ) -> types.UserPage:
+    ) -> mnemesh.types.UserPage:
         """The end users that an agent has memories or sessions for, the most recently active first.
 
         Defaults: `limit=50`.
@@ -3414,13 +3451,13 @@ class Operations:
         """
         return self._invoke(
             "list_users",
-            mnemesh.types.UserPage,
+            lambda: mnemesh.types.UserPage,
             {"agent_id": agent_id, "contains": contains, "cursor": cursor, "limit": limit},
             is_read=True,
         )
 
     @api_method
-    def locate_user(self, user_id: str) -> types.UserLocation:
+    def locate_user(self, user_id: str) -> mnemesh.types.UserLocation:
         """The projects and agents that have a user's id, on this node and on its members.
 
         A user, by their exact id.
@@ -3428,7 +3465,7 @@ class Operations:
         HTTP: `POST /api/users/locate`. Access: erase.
         """
         return self._invoke(
-            "locate_user", mnemesh.types.UserLocation, {"user_id": user_id}, is_read=False
+            "locate_user", lambda: mnemesh.types.UserLocation, {"user_id": user_id}, is_read=False
         )
 
     @api_method
@@ -3462,7 +3499,7 @@ class Operations:
         importance_max: float | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.MapPage | types.MapPending:
+    ) -> mnemesh.types.MapPage | mnemesh.types.MapPending:
         """The memories of an agent as points, similar ones close together; poll until computed.
 
         `project`: Shared in one of these projects.
@@ -3489,7 +3526,7 @@ class Operations:
         """
         return self._invoke(
             "map_memories",
-            mnemesh.types.MapPage | mnemesh.types.MapPending,
+            lambda: mnemesh.types.MapPage | mnemesh.types.MapPending,
             {
                 "project": project,
                 "type": type,
@@ -3523,12 +3560,12 @@ class Operations:
         )
 
     @api_method
-    def members(self) -> types.MemberList:
+    def members(self) -> mnemesh.types.MemberList:
         """The nodes of the mesh as this one sees them.
 
         HTTP: `GET /api/members`. Access: diagnostics.
         """
-        return self._invoke("members", mnemesh.types.MemberList, {}, is_read=True)
+        return self._invoke("members", lambda: mnemesh.types.MemberList, {}, is_read=True)
 
     @api_method
     def metrics(self, *, name: Sequence[str] | None = None) -> str:
@@ -3536,14 +3573,14 @@ class Operations:
 
         HTTP: `GET /metrics`. Access: diagnostics.
         """
-        return self._invoke("metrics", str, {"name": name}, is_read=True)
+        return self._invoke("metrics", lambda: str, {"name": name}, is_read=True)
 
     @api_method
     def modify(
         self,
         *,
         id: str | None = None,
-        filters: RecallFilters | types.OwnFilters | None = None,
+        filters: RecallFilters | mnemesh.types.OwnFilters | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
         general: bool | None = None,
@@ -3558,7 +3595,7 @@ class Operations:
         visibility: Literal["global", "private", "archived"] | None = None,
         metadata: Mapping[str, Any] | None = None,
         scrub: bool | None = None,
-    ) -> types.ChangedMemory | types.Count:
+    ) -> mnemesh.types.ChangedMemory | mnemesh.types.Count:
         """Change a memory, or all that match; returns the memory or the number changed.
 
         Changes of a memory, or of all of the agent's that match `filters`.
@@ -3570,7 +3607,7 @@ class Operations:
         """
         return self._invoke(
             "modify",
-            mnemesh.types.ChangedMemory | mnemesh.types.Count,
+            lambda: mnemesh.types.ChangedMemory | mnemesh.types.Count,
             {
                 "id": id,
                 "filters": filters,
@@ -3601,7 +3638,7 @@ class Operations:
         HTTP: `POST /api/agents/{name}/move`. Access: admin.
         """
         return self._invoke(
-            "move_agent", list[dict[str, Any]], {"name": name, "to": to}, is_read=False
+            "move_agent", lambda: list[dict[str, Any]], {"name": name, "to": to}, is_read=False
         )
 
     @api_method
@@ -3615,8 +3652,8 @@ class Operations:
         max_tokens: int | None = None,
         now: datetime | date | str | None = None,
         short_ids: bool | None = None,
-        filters: RecallFilters | types.HitFilters | None = None,
-    ) -> types.Excerpts:
+        filters: RecallFilters | mnemesh.types.HitFilters | None = None,
+    ) -> mnemesh.types.Excerpts:
         """What has arrived, changed or gone since the agent last asked.
 
         The news to take; those that the filters leave out wait for a later call.
@@ -3628,7 +3665,7 @@ class Operations:
         """
         return self._invoke(
             "news",
-            mnemesh.types.Excerpts,
+            lambda: mnemesh.types.Excerpts,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -3643,15 +3680,15 @@ class Operations:
         )
 
     @api_method
-    def node_identity(self) -> types.NodeIdentity:
+    def node_identity(self) -> mnemesh.types.NodeIdentity:
         """The identity of this node: id, certificate, mesh, addresses.
 
         HTTP: `GET /api/node`. Access: diagnostics.
         """
-        return self._invoke("node_identity", mnemesh.types.NodeIdentity, {}, is_read=True)
+        return self._invoke("node_identity", lambda: mnemesh.types.NodeIdentity, {}, is_read=True)
 
     @api_method
-    def open_memory(self, id: str, *, memory_id: str) -> types.MemoryOpening:
+    def open_memory(self, id: str, *, memory_id: str) -> mnemesh.types.MemoryOpening:
         """Prove that the certificate counts a memory; the ledger records it.
 
         One erasure, and one of its memories.
@@ -3660,7 +3697,7 @@ class Operations:
         """
         return self._invoke(
             "open_memory",
-            mnemesh.types.MemoryOpening,
+            lambda: mnemesh.types.MemoryOpening,
             {"id": id, "memory_id": memory_id},
             is_read=False,
         )
@@ -3679,7 +3716,7 @@ class Operations:
         max_aspects: int | None = None,
         max_groups: int | None = None,
         max_claims: int | None = None,
-    ) -> types.EntityTree:
+    ) -> mnemesh.types.EntityTree:
         """The aspects, groups and claims of an entity.
 
         Defaults: `depth=3`, `max_aspects=20`, `max_groups=20`, `max_claims=50`.
@@ -3687,7 +3724,7 @@ class Operations:
         """
         return self._invoke(
             "outline_entity",
-            mnemesh.types.EntityTree,
+            lambda: mnemesh.types.EntityTree,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -3712,9 +3749,9 @@ class Operations:
         include_general: bool | None = None,
         repository: str | None = None,
         max_tokens: int | None = None,
-        filters: RecallFilters | types.HitFilters | None = None,
+        filters: RecallFilters | mnemesh.types.HitFilters | None = None,
         cursor: str | None = None,
-    ) -> types.Overview:
+    ) -> mnemesh.types.Overview:
         """The files, threads, types, tags, agents and speakers of the memories, with their counts.
 
         The memories to count; `repository` leaves out what belongs to other code repositories.
@@ -3724,7 +3761,7 @@ class Operations:
         """
         return self._invoke(
             "overview",
-            mnemesh.types.Overview,
+            lambda: mnemesh.types.Overview,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -3740,7 +3777,7 @@ class Operations:
     @api_method
     def pin_entity(
         self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.EntityPin:
+    ) -> mnemesh.types.EntityPin:
         """Pin an entity: it is listed first.
 
         One entity.
@@ -3749,18 +3786,18 @@ class Operations:
         """
         return self._invoke(
             "pin_entity",
-            mnemesh.types.EntityPin,
+            lambda: mnemesh.types.EntityPin,
             {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
     @api_method
-    def pipeline_state(self) -> types.PipelineState:
+    def pipeline_state(self) -> mnemesh.types.PipelineState:
         """Whether new memories are compared with earlier ones, and the job queue.
 
         HTTP: `GET /api/pipeline`. Access: diagnostics.
         """
-        return self._invoke("pipeline_state", mnemesh.types.PipelineState, {}, is_read=True)
+        return self._invoke("pipeline_state", lambda: mnemesh.types.PipelineState, {}, is_read=True)
 
     @api_method
     def place_hold(
@@ -3775,13 +3812,13 @@ class Operations:
             "other",
         ],
         *,
-        scope: types.ScopeInput | None = None,
+        scope: mnemesh.types.ScopeInput | None = None,
         memories: Sequence[str] | None = None,
         by: str | None = None,
         review_date: datetime | date | str | None = None,
-        elsewhere: Sequence[types.MatchesAt] | None = None,
+        elsewhere: Sequence[mnemesh.types.MatchesAt] | None = None,
         repeats: int | None = None,
-    ) -> types.HoldInfo:
+    ) -> mnemesh.types.HoldInfo:
         """Protect an agent, a project or some memories from deletion until the hold is released.
 
         A hold on one agent or project (`scope`), or on `memories` and on those `elsewhere`.
@@ -3793,7 +3830,7 @@ class Operations:
         """
         return self._invoke(
             "place_hold",
-            mnemesh.types.HoldInfo,
+            lambda: mnemesh.types.HoldInfo,
             {
                 "scope": scope,
                 "memories": memories,
@@ -3809,12 +3846,12 @@ class Operations:
     @api_method
     def place_imported(
         self,
-        memories: Sequence[types.PlacedMemory],
+        memories: Sequence[mnemesh.types.PlacedMemory],
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
         scrub: bool | None = None,
-    ) -> types.Count:
+    ) -> mnemesh.types.Count:
         """Move the memories of imported sections, or make them earlier wordings; returns how many.
 
         Memories that change together, so that they can exchange their source ids.
@@ -3824,7 +3861,7 @@ class Operations:
         """
         return self._invoke(
             "place_imported",
-            mnemesh.types.Count,
+            lambda: mnemesh.types.Count,
             {"memories": memories, "agent_id": agent_id, "user_id": user_id, "scrub": scrub},
             is_read=False,
         )
@@ -3838,7 +3875,7 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         force: bool | None = None,
-    ) -> types.MergePlan:
+    ) -> mnemesh.types.MergePlan:
         """Say what a merge of entities would move, without changing anything.
 
         Entities to merge into another one; `force` also merges other types.
@@ -3847,7 +3884,7 @@ class Operations:
         """
         return self._invoke(
             "plan_merge",
-            mnemesh.types.MergePlan,
+            lambda: mnemesh.types.MergePlan,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -3868,7 +3905,7 @@ class Operations:
         as_of: datetime | date | str | None = None,
         now: datetime | date | str | None = None,
         repository: str | None = None,
-    ) -> types.UserProfile:
+    ) -> mnemesh.types.UserProfile:
         """What is known about a user whatever the prompt, as a text and as data.
 
         Defaults: `max_tokens=4000`.
@@ -3876,7 +3913,7 @@ class Operations:
         """
         return self._invoke(
             "profile",
-            mnemesh.types.UserProfile,
+            lambda: mnemesh.types.UserProfile,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -3905,7 +3942,7 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         general: bool | None = None,
-    ) -> types.ProposalInfo:
+    ) -> mnemesh.types.ProposalInfo:
         """Store an operation for a later decision.
 
         One operation on the graph of an agent; None: that of the caller.
@@ -3914,7 +3951,7 @@ class Operations:
         """
         return self._invoke(
             "propose_change",
-            mnemesh.types.ProposalInfo,
+            lambda: mnemesh.types.ProposalInfo,
             {
                 "source_kind": source_kind,
                 "source_id": source_id,
@@ -3936,12 +3973,12 @@ class Operations:
     @api_method
     def propose_changes(
         self,
-        proposals: Sequence[types.ChangeItem],
+        proposals: Sequence[mnemesh.types.ChangeItem],
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
         general: bool | None = None,
-    ) -> types.ProposalList:
+    ) -> mnemesh.types.ProposalList:
         """Store operations for a later decision.
 
         Up to 500 operations that wait for a decision.
@@ -3950,7 +3987,7 @@ class Operations:
         """
         return self._invoke(
             "propose_changes",
-            mnemesh.types.ProposalList,
+            lambda: mnemesh.types.ProposalList,
             {"agent_id": agent_id, "user_id": user_id, "proposals": proposals, "general": general},
             is_read=False,
         )
@@ -3964,7 +4001,7 @@ class Operations:
         read_policy: Literal["isolated", "shared", "group"] | None = None,
         policy_group: str | None = None,
         project: str | None = None,
-    ) -> types.AgentInfo:
+    ) -> mnemesh.types.AgentInfo:
         """Create an agent, or change the one with that name; a retired one starts again.
 
         An agent to create or change; fields that are None keep their value.
@@ -3975,7 +4012,7 @@ class Operations:
         """
         return self._invoke(
             "put_agent",
-            mnemesh.types.AgentInfo,
+            lambda: mnemesh.types.AgentInfo,
             {
                 "name": name,
                 "description": description,
@@ -3989,7 +4026,7 @@ class Operations:
     @api_method
     def put_items(
         self,
-        items: Sequence[types.ItemInput | ItemDraft],
+        items: Sequence[mnemesh.types.ItemInput | ItemDraft],
         *,
         visibility: Literal["global", "private", "archived"] | None = None,
         shared: bool | None = None,
@@ -3997,7 +4034,7 @@ class Operations:
         user_id: str | None = None,
         general: bool | None = None,
         if_version: str | None = None,
-    ) -> types.Count:
+    ) -> mnemesh.types.Count:
         """Store JSON objects under keys, replacing existing ones.
 
         Items to put. With the visibility `global` other agents recall them, too.
@@ -4010,7 +4047,7 @@ class Operations:
         """
         return self._invoke(
             "put_items",
-            mnemesh.types.Count,
+            lambda: mnemesh.types.Count,
             {
                 "items": items,
                 "visibility": visibility,
@@ -4024,12 +4061,12 @@ class Operations:
         )
 
     @api_method
-    def ready(self, *, role: Sequence[str] | None = None) -> types.Readiness:
+    def ready(self, *, role: Sequence[str] | None = None) -> mnemesh.types.Readiness:
         """Readiness: None, or the reason why the process does not serve in one of the roles.
 
         HTTP: `GET /ready`. Access: open.
         """
-        return self._invoke("ready", mnemesh.types.Readiness, {"role": role}, is_read=True)
+        return self._invoke("ready", lambda: mnemesh.types.Readiness, {"role": role}, is_read=True)
 
     @api_method
     def recall(
@@ -4052,14 +4089,14 @@ class Operations:
         fast: bool | None = None,
         explain: bool | None = None,
         deadline_ms: int | None = None,
-        filters: RecallFilters | types.HitFilters | None = None,
+        filters: RecallFilters | mnemesh.types.HitFilters | None = None,
         vector: Sequence[float] | None = None,
         reach: Literal["local", "auto", "mesh"] | None = None,
         entities: Sequence[str] | None = None,
         folder: str | None = None,
         repository: str | None = None,
         include_unassigned: bool | None = None,
-    ) -> types.Recalled:
+    ) -> mnemesh.types.Recalled:
         """Search memories by text or vector.
 
         A query, as text or as a vector of the node's model.
@@ -4080,7 +4117,7 @@ class Operations:
         """
         return self._invoke(
             "recall",
-            mnemesh.types.Recalled,
+            lambda: mnemesh.types.Recalled,
             {
                 "query": query,
                 "agent_id": agent_id,
@@ -4121,7 +4158,7 @@ class Operations:
         since: datetime | date | str | None = None,
         limit: int | None = None,
         offset: int | None = None,
-    ) -> types.RecallLogPage:
+    ) -> mnemesh.types.RecallLogPage:
         """Logged recalls and their hits, if the recall log is enabled.
 
         Defaults: `limit=100`.
@@ -4129,7 +4166,7 @@ class Operations:
         """
         return self._invoke(
             "recall_log",
-            mnemesh.types.RecallLogPage,
+            lambda: mnemesh.types.RecallLogPage,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -4143,20 +4180,20 @@ class Operations:
         )
 
     @api_method
-    def recent_errors(self, *, limit: int | None = None) -> types.RecentErrors:
+    def recent_errors(self, *, limit: int | None = None) -> mnemesh.types.RecentErrors:
         """The last warnings and errors of the log, newest first.
 
         Defaults: `limit=50`.
         HTTP: `GET /api/telemetry/errors`. Access: analytics.
         """
         return self._invoke(
-            "recent_errors", mnemesh.types.RecentErrors, {"limit": limit}, is_read=True
+            "recent_errors", lambda: mnemesh.types.RecentErrors, {"limit": limit}, is_read=True
         )
 
     @api_method
     def recover(
         self, id: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.ChangedMemory:
+    ) -> mnemesh.types.ChangedMemory:
         """Restore a deleted memory.
 
         One memory by id.
@@ -4165,7 +4202,7 @@ class Operations:
         """
         return self._invoke(
             "recover",
-            mnemesh.types.ChangedMemory,
+            lambda: mnemesh.types.ChangedMemory,
             {"id": id, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
@@ -4173,7 +4210,7 @@ class Operations:
     @api_method
     def redeem_ticket(
         self, ticket: str, *, same_model: bool | None = None, wait: bool | None = None
-    ) -> types.Redeemed:
+    ) -> mnemesh.types.Redeemed:
         """Join a project with a ticket; a member can repeat the call, even after the ticket
         expires.
 
@@ -4187,7 +4224,7 @@ class Operations:
         """
         return self._invoke(
             "redeem_ticket",
-            mnemesh.types.Redeemed,
+            lambda: mnemesh.types.Redeemed,
             {"ticket": ticket, "same_model": same_model, "wait": wait},
             is_read=False,
         )
@@ -4199,7 +4236,7 @@ class Operations:
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
-    ) -> types.Count:
+    ) -> mnemesh.types.Count:
         """Restart the TTLs of all items in some namespaces, so that they expire together.
 
         Namespaces, without those below them.
@@ -4208,7 +4245,7 @@ class Operations:
         """
         return self._invoke(
             "refresh_items",
-            mnemesh.types.Count,
+            lambda: mnemesh.types.Count,
             {"namespaces": namespaces, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
@@ -4221,7 +4258,7 @@ class Operations:
         agent_id: str | None = None,
         user_id: str | None = None,
         reason: str | None = None,
-    ) -> types.ProposalInfo:
+    ) -> mnemesh.types.ProposalInfo:
         """Reject a pending operation.
 
         A proposal to reject.
@@ -4230,28 +4267,32 @@ class Operations:
         """
         return self._invoke(
             "refuse_proposal",
-            mnemesh.types.ProposalInfo,
+            lambda: mnemesh.types.ProposalInfo,
             {"proposal": proposal, "agent_id": agent_id, "user_id": user_id, "reason": reason},
             is_read=False,
         )
 
     @api_method
-    def release_hold(self, id: int) -> types.HoldInfo:
+    def release_hold(self, id: int) -> mnemesh.types.HoldInfo:
         """Release a hold; erased data that it retained is deleted within seconds.
 
         HTTP: `DELETE /api/holds/{id}`. Access: erase.
         """
-        return self._invoke("release_hold", mnemesh.types.HoldInfo, {"id": id}, is_read=False)
+        return self._invoke(
+            "release_hold", lambda: mnemesh.types.HoldInfo, {"id": id}, is_read=False
+        )
 
     @api_method
-    def reload(self, *, dry_run: bool | None = None) -> types.Reloaded:
+    def reload(self, *, dry_run: bool | None = None) -> mnemesh.types.Reloaded:
         """Reload the configuration file; a file with an error changes nothing.
 
         A `dry_run` applies nothing, and has the status `valid` instead of `applied`.
 
         HTTP: `POST /api/reload`. Access: admin.
         """
-        return self._invoke("reload", mnemesh.types.Reloaded, {"dry_run": dry_run}, is_read=False)
+        return self._invoke(
+            "reload", lambda: mnemesh.types.Reloaded, {"dry_run": dry_run}, is_read=False
+        )
 
     @api_method
     def remember(
@@ -4282,11 +4323,16 @@ class Operations:
         vector: Sequence[float] | None = None,
         scrub: bool | None = None,
         chunks: Sequence[str] | None = None,
-        messages: Sequence[types.MessageInput] | None = None,
-        facts: types.FactsInput | None = None,
+        messages: Sequence[mnemesh.types.MessageInput] | None = None,
+        facts: mnemesh.types.FactsInput | None = None,
         hints: Sequence[str] | None = None,
         captured_at: datetime | date | str | None = None,
-    ) -> types.NewMemory | types.DuplicateMemory | types.StoredChunks | types.StoredMessages:
+    ) -> (
+        mnemesh.types.NewMemory
+        | mnemesh.types.DuplicateMemory
+        | mnemesh.types.StoredChunks
+        | mnemesh.types.StoredMessages
+    ):
         """Store a memory, a text in `chunks`, or `messages`; a duplicate raises its `seen_count`.
 
         One memory, or several: a text in `chunks`, or `messages`, in place of `content`.
@@ -4296,10 +4342,12 @@ class Operations:
         """
         return self._invoke(
             "remember",
-            mnemesh.types.NewMemory
-            | mnemesh.types.DuplicateMemory
-            | mnemesh.types.StoredChunks
-            | mnemesh.types.StoredMessages,
+            lambda: (
+                mnemesh.types.NewMemory
+                | mnemesh.types.DuplicateMemory
+                | mnemesh.types.StoredChunks
+                | mnemesh.types.StoredMessages
+            ),
             {
                 "content": content,
                 "agent_id": agent_id,
@@ -4337,14 +4385,14 @@ class Operations:
     @api_method
     def remember_batch(
         self,
-        memories: Sequence[types.MemoryInput | MemoryDraft | str],
+        memories: Sequence[mnemesh.types.MemoryInput | MemoryDraft | str],
         *,
         agent_id: str | None = None,
         user_id: str | None = None,
         general: bool | None = None,
         project: str | None = None,
         brief: bool | None = None,
-    ) -> types.StoredBatch:
+    ) -> mnemesh.types.StoredBatch:
         """Store up to 500 memories; each has its own result.
 
         Memories to store; `user_id` is that of all, and the other fields are their defaults.
@@ -4355,7 +4403,7 @@ class Operations:
         """
         return self._invoke(
             "remember_batch",
-            mnemesh.types.StoredBatch,
+            lambda: mnemesh.types.StoredBatch,
             {
                 "memories": memories,
                 "agent_id": agent_id,
@@ -4368,14 +4416,14 @@ class Operations:
         )
 
     @api_method
-    def remove_agent(self, name: str, *, purge: bool | None = None) -> types.AgentRemoved:
+    def remove_agent(self, name: str, *, purge: bool | None = None) -> mnemesh.types.AgentRemoved:
         """Remove an agent: its memories are archived, or with `purge` forgotten.
 
         HTTP: `DELETE /api/agents/{name}`. Access: admin.
         """
         return self._invoke(
             "remove_agent",
-            mnemesh.types.AgentRemoved,
+            lambda: mnemesh.types.AgentRemoved,
             {"name": name, "purge": purge},
             is_read=False,
         )
@@ -4383,27 +4431,29 @@ class Operations:
     @api_method
     def remove_alias(
         self, entity: str, alias_id: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.AliasRemoved:
+    ) -> mnemesh.types.AliasRemoved:
         """Remove another name of an entity.
 
         HTTP: `DELETE /api/ontology/entities/{entity}/aliases/{alias_id}`. Access: modify.
         """
         return self._invoke(
             "remove_alias",
-            mnemesh.types.AliasRemoved,
+            lambda: mnemesh.types.AliasRemoved,
             {"entity": entity, "alias_id": alias_id, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
     @api_method
-    def reopen(self, scope: types.ScopeInput) -> types.Reopened:
+    def reopen(self, scope: mnemesh.types.ScopeInput) -> mnemesh.types.Reopened:
         """Allow new memories for an erased scope, in its next epoch.
 
         The erased scope to reopen.
 
         HTTP: `POST /api/scopes/reopen`. Access: erase.
         """
-        return self._invoke("reopen", mnemesh.types.Reopened, {"scope": scope}, is_read=False)
+        return self._invoke(
+            "reopen", lambda: mnemesh.types.Reopened, {"scope": scope}, is_read=False
+        )
 
     @api_method
     def repair_duplicates(
@@ -4414,7 +4464,7 @@ class Operations:
         propose: bool | None = None,
         use_model: bool | None = None,
         limit: int | None = None,
-    ) -> types.GraphReview:
+    ) -> mnemesh.types.GraphReview:
         """Find entities to merge, and optionally propose the merges.
 
         The newest waiting proposals to compare; `propose` stores the merges for a decision.
@@ -4426,7 +4476,7 @@ class Operations:
         """
         return self._invoke(
             "repair_duplicates",
-            mnemesh.types.GraphReview,
+            lambda: mnemesh.types.GraphReview,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -4438,12 +4488,14 @@ class Operations:
         )
 
     @api_method
-    def report_agent(self, name: str) -> types.AgentReport:
+    def report_agent(self, name: str) -> mnemesh.types.AgentReport:
         """What this node holds about an agent, who may read it, and how long it is kept.
 
         HTTP: `GET /api/agents/{name}/report`. Access: erase or audit.
         """
-        return self._invoke("report_agent", mnemesh.types.AgentReport, {"name": name}, is_read=True)
+        return self._invoke(
+            "report_agent", lambda: mnemesh.types.AgentReport, {"name": name}, is_read=True
+        )
 
     @api_method
     def report_subject(
@@ -4455,7 +4507,7 @@ class Operations:
         entity: Sequence[str] | None = None,
         metadata: Mapping[str, Any] | None = None,
         node_id: str | None = None,
-    ) -> types.SubjectReport:
+    ) -> mnemesh.types.SubjectReport:
         """What one node has about a person: how much, where, since when, and who may read it.
 
         Search criteria for a person; a memory that matches any of them is found.
@@ -4468,7 +4520,7 @@ class Operations:
         """
         return self._invoke(
             "report_subject",
-            mnemesh.types.SubjectReport,
+            lambda: mnemesh.types.SubjectReport,
             {
                 "who": who,
                 "words": words,
@@ -4483,7 +4535,7 @@ class Operations:
     @api_method
     def report_user(
         self, user_id: str, *, agent_id: str | None = None, project: str | None = None
-    ) -> types.UserReport:
+    ) -> mnemesh.types.UserReport:
         """What this node holds for a user, who may read it, and how long it is kept.
 
         A user of one agent, or of all agents in a `project`; by default, see `locate_user`.
@@ -4492,7 +4544,7 @@ class Operations:
         """
         return self._invoke(
             "report_user",
-            mnemesh.types.UserReport,
+            lambda: mnemesh.types.UserReport,
             {"user_id": user_id, "agent_id": agent_id, "project": project},
             is_read=False,
         )
@@ -4503,17 +4555,17 @@ class Operations:
 
         HTTP: `GET /api/requests/{id}/letter`. Access: erase or audit.
         """
-        return self._invoke("request_letter", str, {"id": id}, is_read=True)
+        return self._invoke("request_letter", lambda: str, {"id": id}, is_read=True)
 
     @api_method
     def restrict(
         self,
         memories: Sequence[str] | None = None,
         *,
-        elsewhere: Sequence[types.MatchesAt] | None = None,
+        elsewhere: Sequence[mnemesh.types.MatchesAt] | None = None,
         not_searched: Sequence[str] | None = None,
         subject_request: int | None = None,
-    ) -> types.Restricted:
+    ) -> mnemesh.types.Restricted:
         """Hide memories from all agents and peers until the restriction is lifted.
 
         Up to 10,000 `memories` of this node, such as those about a person, and those `elsewhere`.
@@ -4525,7 +4577,7 @@ class Operations:
         """
         return self._invoke(
             "restrict",
-            mnemesh.types.Restricted,
+            lambda: mnemesh.types.Restricted,
             {
                 "memories": memories,
                 "elsewhere": elsewhere,
@@ -4544,7 +4596,7 @@ class Operations:
         project: str | None = None,
         all_agents: bool | None = None,
         subject_request: int | None = None,
-    ) -> types.UserRestriction:
+    ) -> mnemesh.types.UserRestriction:
         """Hide a user's memories from all agents and peers, and refuse new ones, until it is
         lifted.
 
@@ -4557,7 +4609,7 @@ class Operations:
         """
         return self._invoke(
             "restrict_user",
-            mnemesh.types.UserRestriction,
+            lambda: mnemesh.types.UserRestriction,
             {
                 "user_id": user_id,
                 "agent_id": agent_id,
@@ -4571,7 +4623,7 @@ class Operations:
     @api_method
     def retention_recover(
         self, *, since: datetime | date | str | None = None
-    ) -> types.RecoveryReport:
+    ) -> mnemesh.types.RecoveryReport:
         """Recover the memories that retention rules have deleted, and that the rules would now
         keep.
 
@@ -4580,19 +4632,22 @@ class Operations:
         HTTP: `POST /api/retention/recover`. Access: admin.
         """
         return self._invoke(
-            "retention_recover", mnemesh.types.RecoveryReport, {"since": since}, is_read=False
+            "retention_recover",
+            lambda: mnemesh.types.RecoveryReport,
+            {"since": since},
+            is_read=False,
         )
 
     @api_method
-    def retention_sweep(self) -> types.SweepReport:
+    def retention_sweep(self) -> mnemesh.types.SweepReport:
         """Run the retention steps now, even if the node doubts its clock.
 
         HTTP: `POST /api/repair/retention-sweep`. Access: admin.
         """
-        return self._invoke("retention_sweep", mnemesh.types.SweepReport, {}, is_read=False)
+        return self._invoke("retention_sweep", lambda: mnemesh.types.SweepReport, {}, is_read=False)
 
     @api_method
-    def retire_agent(self, *, agent_id: str | None = None) -> types.AgentRetired:
+    def retire_agent(self, *, agent_id: str | None = None) -> mnemesh.types.AgentRetired:
         """End an agent: keep the memories that it has shared, and forget its others.
 
         An agent by name or id; without one, that of the credential.
@@ -4600,25 +4655,28 @@ class Operations:
         HTTP: `POST /api/agents/retire`. Access: admin or forget.
         """
         return self._invoke(
-            "retire_agent", mnemesh.types.AgentRetired, {"agent_id": agent_id}, is_read=False
+            "retire_agent",
+            lambda: mnemesh.types.AgentRetired,
+            {"agent_id": agent_id},
+            is_read=False,
         )
 
     @api_method
-    def retry_jobs(self) -> types.Retried:
+    def retry_jobs(self) -> mnemesh.types.Retried:
         """Retry the jobs of the pipeline and of the language model that failed permanently.
 
         HTTP: `POST /api/pipeline/retry`. Access: admin.
         """
-        return self._invoke("retry_jobs", mnemesh.types.Retried, {}, is_read=False)
+        return self._invoke("retry_jobs", lambda: mnemesh.types.Retried, {}, is_read=False)
 
     @api_method
-    def review_erasure(self, id: str) -> types.EvidenceReview:
+    def review_erasure(self, id: str) -> mnemesh.types.EvidenceReview:
         """Verify and explain the evidence of an erasure, and of the others of the same request.
 
         HTTP: `GET /api/erasures/{id}/review`. Access: erase or audit.
         """
         return self._invoke(
-            "review_erasure", mnemesh.types.EvidenceReview, {"id": id}, is_read=True
+            "review_erasure", lambda: mnemesh.types.EvidenceReview, {"id": id}, is_read=True
         )
 
     @api_method
@@ -4629,7 +4687,7 @@ class Operations:
         node_id: str,
         keep_memories: bool | None = None,
         dry_run: bool | None = None,
-    ) -> types.NodeRevoked:
+    ) -> mnemesh.types.NodeRevoked:
         """Exclude a node from a project.
 
         A node to exclude from the project `name`.
@@ -4642,37 +4700,43 @@ class Operations:
         """
         return self._invoke(
             "revoke_node",
-            mnemesh.types.NodeRevoked,
+            lambda: mnemesh.types.NodeRevoked,
             {"name": name, "node_id": node_id, "keep_memories": keep_memories, "dry_run": dry_run},
             is_read=False,
         )
 
     @api_method
-    def revoke_ticket(self, id: str) -> types.Revoked:
+    def revoke_ticket(self, id: str) -> mnemesh.types.Revoked:
         """Revoke a ticket; nodes that have used it stay members.
 
         HTTP: `DELETE /api/tickets/{id}`. Access: admin.
         """
-        return self._invoke("revoke_ticket", mnemesh.types.Revoked, {"id": id}, is_read=False)
+        return self._invoke(
+            "revoke_ticket", lambda: mnemesh.types.Revoked, {"id": id}, is_read=False
+        )
 
     @api_method
-    def revoke_token(self, id: str) -> types.Revoked:
+    def revoke_token(self, id: str) -> mnemesh.types.Revoked:
         """Revoke a token, also on open connections.
 
         HTTP: `DELETE /api/auth/tokens/{id}`. Access: admin.
         """
-        return self._invoke("revoke_token", mnemesh.types.Revoked, {"id": id}, is_read=False)
+        return self._invoke(
+            "revoke_token", lambda: mnemesh.types.Revoked, {"id": id}, is_read=False
+        )
 
     @api_method
-    def rotate_node_key(self) -> types.NodeKey:
+    def rotate_node_key(self) -> mnemesh.types.NodeKey:
         """Replace the keys that authenticate this node and sign its erasure documents.
 
         HTTP: `POST /api/node/rotate-key`. Access: admin.
         """
-        return self._invoke("rotate_node_key", mnemesh.types.NodeKey, {}, is_read=False)
+        return self._invoke("rotate_node_key", lambda: mnemesh.types.NodeKey, {}, is_read=False)
 
     @api_method
-    def rotate_project_key(self, name: str, *, without: str | None = None) -> types.KeyHolders:
+    def rotate_project_key(
+        self, name: str, *, without: str | None = None
+    ) -> mnemesh.types.KeyHolders:
         """Replace a project's key; the other key holders must be connected.
 
         The project `name`; the key holder `without` does not get the new key.
@@ -4681,7 +4745,7 @@ class Operations:
         """
         return self._invoke(
             "rotate_project_key",
-            mnemesh.types.KeyHolders,
+            lambda: mnemesh.types.KeyHolders,
             {"name": name, "without": without},
             is_read=False,
         )
@@ -4727,7 +4791,7 @@ class Operations:
         reach: Literal["local", "auto", "mesh"] | None = None,
         now: datetime | date | str | None = None,
         around: int | None = None,
-    ) -> types.Recalled:
+    ) -> mnemesh.types.Recalled:
         """Answer a question in the query string from memory.
 
         `project`: Shared in one of these projects.
@@ -4759,7 +4823,7 @@ class Operations:
         """
         return self._invoke(
             "search",
-            mnemesh.types.Recalled,
+            lambda: mnemesh.types.Recalled,
             {
                 "project": project,
                 "type": type,
@@ -4815,7 +4879,7 @@ class Operations:
         shared: bool | None = None,
         agent_id: str | None = None,
         user_id: str | None = None,
-    ) -> types.ItemList:
+    ) -> mnemesh.types.ItemList:
         """Search items by text and by conditions on their fields.
 
         Items in a namespace and below, by a query, by conditions on their fields, or by both.
@@ -4825,7 +4889,7 @@ class Operations:
         """
         return self._invoke(
             "search_items",
-            mnemesh.types.ItemList,
+            lambda: mnemesh.types.ItemList,
             {
                 "namespace": namespace,
                 "query": query,
@@ -4853,7 +4917,7 @@ class Operations:
         whole: bool | None = None,
         cursor: str | None = None,
         limit: int | None = None,
-    ) -> types.SubjectMatches:
+    ) -> mnemesh.types.SubjectMatches:
         """Find the memories and logged questions that may be about a person, at one node.
 
         A page of memories that may be about a person, after the id in `cursor`.
@@ -4865,7 +4929,7 @@ class Operations:
         """
         return self._invoke(
             "search_subject",
-            mnemesh.types.SubjectMatches,
+            lambda: mnemesh.types.SubjectMatches,
             {
                 "who": who,
                 "words": words,
@@ -4881,7 +4945,7 @@ class Operations:
         )
 
     @api_method
-    def set_address(self, name: str, *, node_id: str, address: str) -> types.AddressSet:
+    def set_address(self, name: str, *, node_id: str, address: str) -> mnemesh.types.AddressSet:
         """Tell this node where a member has moved; a key holder also tells the members that it
         reaches.
 
@@ -4891,7 +4955,7 @@ class Operations:
         """
         return self._invoke(
             "set_address",
-            mnemesh.types.AddressSet,
+            lambda: mnemesh.types.AddressSet,
             {"name": name, "node_id": node_id, "address": address},
             is_read=False,
         )
@@ -4899,7 +4963,7 @@ class Operations:
     @api_method
     def settle_decision(
         self, id: str, *, replace: bool, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.DecisionInfo:
+    ) -> mnemesh.types.DecisionInfo:
         """Let a new memory replace the earlier one that it is about, or keep both.
 
         An answer to the decision about a memory: whether it replaces the earlier one.
@@ -4908,13 +4972,13 @@ class Operations:
         """
         return self._invoke(
             "settle_decision",
-            mnemesh.types.DecisionInfo,
+            lambda: mnemesh.types.DecisionInfo,
             {"id": id, "replace": replace, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
     @api_method
-    def settle_fork(self, log_id: str) -> types.ForksSettled:
+    def settle_fork(self, log_id: str) -> mnemesh.types.ForksSettled:
         """Accept a ledger that contradicts a signed head; the heads are kept as evidence.
 
         The ledger of a node, by the key id of its signing key.
@@ -4922,7 +4986,7 @@ class Operations:
         HTTP: `POST /api/ledger/settle`. Access: audit.
         """
         return self._invoke(
-            "settle_fork", mnemesh.types.ForksSettled, {"log_id": log_id}, is_read=False
+            "settle_fork", lambda: mnemesh.types.ForksSettled, {"log_id": log_id}, is_read=False
         )
 
     @api_method
@@ -4933,7 +4997,7 @@ class Operations:
         agent: str | None = None,
         earlier: bool | None = None,
         dry_run: bool | None = None,
-    ) -> types.Sharing:
+    ) -> mnemesh.types.Sharing:
         """Put an agent in a project, where it reads its colleagues' memories and shares its own.
 
         The project `name`, and an agent; by default the node's own.
@@ -4944,18 +5008,18 @@ class Operations:
         """
         return self._invoke(
             "share_project",
-            mnemesh.types.Sharing,
+            lambda: mnemesh.types.Sharing,
             {"name": name, "agent": agent, "earlier": earlier, "dry_run": dry_run},
             is_read=False,
         )
 
     @api_method
-    def show_retention(self) -> types.RetentionList:
+    def show_retention(self) -> mnemesh.types.RetentionList:
         """How long each category of data is kept and why, and the rows due for deletion.
 
         HTTP: `GET /api/retention`. Access: erase or audit or diagnostics.
         """
-        return self._invoke("show_retention", mnemesh.types.RetentionList, {}, is_read=True)
+        return self._invoke("show_retention", lambda: mnemesh.types.RetentionList, {}, is_read=True)
 
     @api_method
     def start_session(
@@ -4966,7 +5030,7 @@ class Operations:
         user_id: str | None = None,
         harness: str | None = None,
         captured_at: datetime | date | str | None = None,
-    ) -> types.SessionInfo:
+    ) -> mnemesh.types.SessionInfo:
         """Start a session, or reopen the one with this key.
 
         `harness` names the program that runs the conversation.
@@ -4977,7 +5041,7 @@ class Operations:
         """
         return self._invoke(
             "start_session",
-            mnemesh.types.SessionInfo,
+            lambda: mnemesh.types.SessionInfo,
             {
                 "session": session,
                 "agent_id": agent_id,
@@ -4989,12 +5053,12 @@ class Operations:
         )
 
     @api_method
-    def status(self) -> types.NodeStatus:
+    def status(self) -> mnemesh.types.NodeStatus:
         """The status page: problems, identity, memories, mesh, projects.
 
         HTTP: `GET /api/status`. Access: diagnostics.
         """
-        return self._invoke("status", mnemesh.types.NodeStatus, {}, is_read=True)
+        return self._invoke("status", lambda: mnemesh.types.NodeStatus, {}, is_read=True)
 
     @api_method
     def supersede_assertion(
@@ -5010,7 +5074,7 @@ class Operations:
         | None = None,
         speaker: str | None = None,
         general: bool | None = None,
-    ) -> types.AssertionAdded:
+    ) -> mnemesh.types.AssertionAdded:
         """Replace an assertion by a newer one.
 
         The newer statement that replaces an assertion.
@@ -5019,7 +5083,7 @@ class Operations:
         """
         return self._invoke(
             "supersede_assertion",
-            mnemesh.types.AssertionAdded,
+            lambda: mnemesh.types.AssertionAdded,
             {
                 "assertion": assertion,
                 "agent_id": agent_id,
@@ -5040,7 +5104,7 @@ class Operations:
         user_id: str | None = None,
         include_general: bool | None = None,
         all_users: bool | None = None,
-    ) -> types.Totals:
+    ) -> mnemesh.types.Totals:
         """Count the memories that an agent may read, and its sessions.
 
         Defaults: `include_general=True`.
@@ -5048,7 +5112,7 @@ class Operations:
         """
         return self._invoke(
             "totals",
-            mnemesh.types.Totals,
+            lambda: mnemesh.types.Totals,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -5061,14 +5125,14 @@ class Operations:
     @api_method
     def unpin_entity(
         self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
-    ) -> types.EntityPin:
+    ) -> mnemesh.types.EntityPin:
         """Unpin an entity.
 
         HTTP: `DELETE /api/knowledge/entities/{entity}/pin`. Access: modify.
         """
         return self._invoke(
             "unpin_entity",
-            mnemesh.types.EntityPin,
+            lambda: mnemesh.types.EntityPin,
             {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
@@ -5081,7 +5145,7 @@ class Operations:
         agent_id: str | None = None,
         project: str | None = None,
         all_agents: bool | None = None,
-    ) -> types.UserRestriction:
+    ) -> mnemesh.types.UserRestriction:
         """Lift the restrictions of a user for this scope.
 
         A user of one agent, of all agents in a `project`, or of `all_agents` on all nodes.
@@ -5090,7 +5154,7 @@ class Operations:
         """
         return self._invoke(
             "unrestrict_user",
-            mnemesh.types.UserRestriction,
+            lambda: mnemesh.types.UserRestriction,
             {
                 "user_id": user_id,
                 "agent_id": agent_id,
@@ -5101,17 +5165,17 @@ class Operations:
         )
 
     @api_method
-    def usage(self) -> types.Usage:
+    def usage(self) -> mnemesh.types.Usage:
         """Requests, errors and total duration of each route since the start.
 
         HTTP: `GET /api/telemetry/usage`. Access: analytics.
         """
-        return self._invoke("usage", mnemesh.types.Usage, {}, is_read=True)
+        return self._invoke("usage", lambda: mnemesh.types.Usage, {}, is_read=True)
 
     @api_method
     def use_model(
         self, model: str, *, query_prefix: str | None = None, document_prefix: str | None = None
-    ) -> types.EmbeddingModelState:
+    ) -> mnemesh.types.EmbeddingModelState:
         """Embed all memories with another model in the background, and then switch to it.
 
         A model's name, or its folder on the node's machine, and the prefixes that it needs.
@@ -5120,13 +5184,13 @@ class Operations:
         """
         return self._invoke(
             "use_model",
-            mnemesh.types.EmbeddingModelState,
+            lambda: mnemesh.types.EmbeddingModelState,
             {"model": model, "query_prefix": query_prefix, "document_prefix": document_prefix},
             is_read=False,
         )
 
     @api_method
-    def user_orders(self, user_id: str) -> types.UserOrders:
+    def user_orders(self, user_id: str) -> mnemesh.types.UserOrders:
         """The holds and restrictions that name a user or cover their data, and unfinished erasures.
 
         A user of any agent.
@@ -5134,7 +5198,7 @@ class Operations:
         HTTP: `POST /api/users/orders`. Access: erase or audit.
         """
         return self._invoke(
-            "user_orders", mnemesh.types.UserOrders, {"user_id": user_id}, is_read=False
+            "user_orders", lambda: mnemesh.types.UserOrders, {"user_id": user_id}, is_read=False
         )
 
     @api_method
@@ -5150,7 +5214,7 @@ class Operations:
         now: datetime | date | str | None = None,
         short_ids: bool | None = None,
         cursor: str | None = None,
-    ) -> types.Excerpts:
+    ) -> mnemesh.types.Excerpts:
         """The versions of a memory, oldest first, each with the time in which it held.
 
         Any version of a memory. `now` and `short_ids` are as for `find`.
@@ -5160,7 +5224,7 @@ class Operations:
         """
         return self._invoke(
             "versions",
-            mnemesh.types.Excerpts,
+            lambda: mnemesh.types.Excerpts,
             {
                 "agent_id": agent_id,
                 "user_id": user_id,
@@ -5176,12 +5240,12 @@ class Operations:
         )
 
     @api_method
-    def whoami(self) -> types.Caller:
+    def whoami(self) -> mnemesh.types.Caller:
         """The credential of the caller.
 
         HTTP: `GET /api/auth/whoami`. Access: open.
         """
-        return self._invoke("whoami", mnemesh.types.Caller, {}, is_read=True)
+        return self._invoke("whoami", lambda: mnemesh.types.Caller, {}, is_read=True)
 
 
 class Api(Operations, Awaited):

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
-from mnemesh.types import HitFilters
 from node.cli.command_group import agent_option, combined, cursor_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import given_filters, hit_filter_options, watch_filter_options
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import print_json, print_lines
 from node.cli.times import age_or_time, local_now
+
+if TYPE_CHECKING:
+    from mnemesh.types import HitFilters
 
 COMMON: Final = ("--agent", "--max-tokens", "--json")
 

@@ -10,9 +10,7 @@ from typing import Final
 from rich.text import Text
 
 from node.cli.terminal import safe
-from storage.model import compose
 from storage.text.spellings import pattern_of, without_loose_marks
-from storage.text.terms import bigrams
 
 EXCERPT: Final = 400
 """Length of an excerpt in characters."""
@@ -30,10 +28,16 @@ def word_pattern(query: str) -> re.Pattern[str] | None:
     Accents and vowel marks are ignored. For scripts without spaces it matches pairs of neighbouring
     characters. None without any word.
     """
-    unspaced = bigrams(query)
+    unspaced = []
+    if not query.isascii():  # the imports take a tenth of the command's time
+        from storage.model import compose
+        from storage.text.terms import bigrams
+
+        unspaced = bigrams(query)
+        query = compose(query)
     single = {one for one in unspaced if len(one) == 1}
     pairs = [one for one in unspaced if len(one) > 1] or sorted(single)
-    plain = without_loose_marks(compose(query).lower())
+    plain = without_loose_marks(query.lower())
     words = [word for word in _WORD.findall(plain) if not single & set(word)]
     long = [word for word in words if len(word) > SHORT_WORD] or words
     parts = [rf"(?<!\w){pattern_of(word)}\w{{0,3}}(?!\w)" for word in long[:MAX_WORDS]]

@@ -119,7 +119,7 @@ def invite(
             node.call(Api.configure_gossip, listen=LISTEN)
             response = node.send(Api.issue_ticket, project, ttl_seconds=ttl, uses=uses)
             answer = read_json(response)
-    if response.is_error:
+    if not response.is_success:
         raise Failure(error_text(response))
     if as_json:
         print_json(answer)

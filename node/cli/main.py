@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import atexit
+import gc
 import os
-import sys
 from importlib import import_module
 from typing import Final
 
 import click
 
+from mnemesh.versions import VERSION
 from node.cli.command_group import CommandGroup
 from node.import_guard import ForeignPackage, check_imports
-from node.version import VERSION
 
 GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     "Memories": {
@@ -188,8 +189,7 @@ def main() -> None:
         click.echo(f"Error: {error}", err=True)
         raise SystemExit(1) from None
     os.umask(0o077)
-    # httpx does without its own command line, whose imports are a third of a command's time.
-    sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
+    atexit.register(gc.freeze)  # a last collection over all modules takes a tenth of a command
     cli.main(prog_name="mnemesh")
 
 

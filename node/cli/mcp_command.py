@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import sys
 import threading
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 import click
-import httpx
 
 from mnemesh.assistants.repository import off_marker, repository
 from mnemesh.client.exceptions import ClientError
@@ -17,9 +17,9 @@ from mnemesh.lease import Lease
 from mnemesh.local_days import NOW_HEADER
 from node.cli.command_group import UNREACHABLE, Failure, find_workspace, node_options
 from node.cli.command_help import Command
-from node.cli.failover import REPEATABLE
 from node.cli.node_api import Node, error_text, open_node, read_json
 from node.cli.times import local_now
+from node.cli.transport import Response, TransportError
 from node.cli.user_options import read_user_id
 from node.mcp.catalog import HEADERS, REPOSITORY_HEADER, TOOLS
 from node.mcp.host_config import HOSTS
@@ -113,37 +113,34 @@ class NodeLink:
             raise NoNode(str(body.get("code", "refused")), error_text(response))
         return body
 
-    def _response(self, request: dict[str, Any]) -> httpx.Response:
+    def _response(self, request: dict[str, Any]) -> Response:
         """Send a request; reconnects once, since a restart changes credential and maybe port.
 
-        A request that may have reached the node is repeated only by `FailoverTransport`.
+        A request that may have reached the node is repeated only by `Failover`.
         """
         if self._node is not None:
             try:
                 response = self._send(self._node, request)
-                if response.status_code != httpx.codes.UNAUTHORIZED:
+                if response.status_code != HTTPStatus.UNAUTHORIZED:
                     return response
             except Failure as error:
                 self._node = None
-                if not isinstance(error.__cause__, httpx.ConnectError | httpx.ConnectTimeout):
+                cause = error.__cause__
+                if not isinstance(cause, TransportError) or cause.was_sent:
                     raise
         if self._on_demand is not None:
             self._on_demand.start()
         self._node = open_node(*self._selected, timeout_s=TIMEOUT_S)
         return self._send(self._node, request)
 
-    def _send(self, node: Node, request: dict[str, Any]) -> httpx.Response:
+    def _send(self, node: Node, request: dict[str, Any]) -> Response:
         is_tool = request.get("method") == "tools/call"
         may_repeat = not is_tool or _is_repeatable(request.get("params", {}))
         headers = {**HEADERS, NOW_HEADER: local_now()}
         if self._is_limited:
             headers[REPOSITORY_HEADER] = quote(repository(str(self._folder), keep=True))
         return node.request(
-            "POST",
-            self._endpoint,
-            json=request,
-            headers=headers,
-            extensions={REPEATABLE: may_repeat},
+            "POST", self._endpoint, fields=request, headers=headers, is_repeatable=may_repeat
         )
 
 
@@ -232,8 +229,6 @@ def mcp(
                 "this command is meant to be launched by an MCP client; use --print to show its "
                 "configuration"
             )
-        for library in ("trio", "anyio"):  # httpcore does without, which halves the first request
-            sys.modules.setdefault(library, None)  # type: ignore[arg-type]
         on_demand = None
         if start:
             path = str(find_workspace(path).root)

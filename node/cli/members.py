@@ -9,13 +9,13 @@ from typing import Any, Final
 
 import click
 
+from mnemesh.versions import VERSION
 from node.agents.node_names import ID_PREFIX, find_node
 from node.cli.calls import Answer, calls
 from node.cli.command_group import Failure, json_option
 from node.cli.command_help import Command
 from node.cli.node_api import Api, Node, read_json, with_node
 from node.cli.terminal import age, print_json, print_pairs, safe, table
-from node.version import VERSION
 from storage.errors import MnemeshError
 from storage.model import find_id, name_key
 

@@ -11,23 +11,22 @@ import json
 import os
 import re
 import shlex
-import ssl
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, closing, contextmanager
 from functools import partial, wraps
+from http import HTTPStatus
 from pathlib import Path
-from typing import Any, Concatenate, Final, ParamSpec, TypeAlias
-from urllib.parse import quote
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeAlias
+from urllib.parse import quote, urlencode
 
 import click
-import httpx
 
 from mnemesh.assistants.http import loopback_url
 from mnemesh.generated.operations import BlockingApi
 from mnemesh.generated.routes import ROUTES
 from mnemesh.local_days import LOCAL, in_callers_zone
-from mnemesh.versions import restart_notice, upgrade_notice
+from mnemesh.versions import VERSION, restart_notice, upgrade_notice
 from node.cli.command_group import (
     ERASURE_UNREACHABLE,
     ERROR,
@@ -40,16 +39,25 @@ from node.cli.command_group import (
     node_options,
     with_path,
 )
-from node.cli.failover import FailoverTransport, NoneServed
+from node.cli.transport import (
+    CONNECT_S,
+    URL_SIGNS,
+    Address,
+    NoneServed,
+    Request,
+    Response,
+    TransportError,
+)
 from node.cli.user_options import user_fields
 from node.process.workspace import Workspace
-from node.version import VERSION
 from storage.paths import exists, is_folder
+
+if TYPE_CHECKING:
+    from node.cli.failover import Failover
 
 TIMEOUT_S: Final = 60.0
 LONG_TIMEOUT_S: Final = 3_600.0
 """Timeout of requests that work on any number of memories."""
-CONNECT_S: Final = 5.0
 DEFAULT_URL: Final = "http://127.0.0.1:3850"
 LIMITED: Final = 429  # HTTP status: too many requests
 BUSY: Final = (LIMITED, 503)
@@ -86,37 +94,22 @@ class Node:
         certificate: str | None = None,
         read_credential: Callable[[], str | None] | None = None,
     ) -> None:
-        headers = {"Authorization": f"Bearer {token}"} if token else {}
-        self._urls = urls = url.split(",")
-        self._failover: FailoverTransport | None = None
+        if token and not (token.isascii() and token.isprintable()):
+            raise Failure("the token contains invalid characters")
+        self._address = _address_for(url, certificate)
+        self._bearer = token
+        self._read_credential = read_credential
         self.token = token
         self.restart_notice: str | None = None
         """Set for the node of a workspace if its version is not the installed one."""
         self.missing_workspace: Path | None = None
         """Set if the default port is tried without a token, because this folder does not exist."""
         self._unreachable = unreachable
-        try:
-            trust = _trust(urls, certificate)
-            if len(urls) > 1:
-                self._failover = FailoverTransport(urls, httpx.HTTPTransport(verify=trust))
-            self._client = httpx.Client(
-                base_url=urls[0],
-                headers=headers,
-                auth=None if read_credential is None else _LocalCredential(read_credential),
-                timeout=TIMEOUT_S,
-                trust_env=False,
-                verify=trust,
-                transport=self._failover,
-            )
-        except httpx.InvalidURL as error:
-            raise Failure(f"{url} is not a valid node URL: {error}") from error
-        except UnicodeEncodeError as error:
-            raise Failure("the token contains invalid characters") from error
 
     @property
     def url(self) -> str:
         """The address in use."""
-        return self._urls[0] if self._failover is None else self._failover.current
+        return self._address.url
 
     def call[**P](self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> Any:
         """Run an operation and return its JSON."""
@@ -127,7 +120,7 @@ class Node:
         request = method(_REQUESTS, *args, **fields)
         return read_json(self.checked(self.request(**request, timeout=LONG_TIMEOUT_S)))
 
-    def send[**P](self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> httpx.Response:
+    def send[**P](self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> Response:
         """Run an operation and return the response, whatever its status."""
         return self.request(**method(_REQUESTS, *args, **fields))
 
@@ -151,7 +144,7 @@ class Node:
         self, path: str, body: Mapping[str, Any] | None = None, *, timeout: float = TIMEOUT_S
     ) -> Any:
         """Send a POST and return its JSON. None fields are left out; `timeout` is in seconds."""
-        response = self.request("POST", path, json=_sent_fields(body or {}), timeout=timeout)
+        response = self.request("POST", path, fields=_sent_fields(body or {}), timeout=timeout)
         return read_json(self.checked(response))
 
     def post_lines(self, path: str, lines: Iterable[Mapping[str, Any]]) -> Any:
@@ -201,37 +194,52 @@ class Node:
 
     @contextmanager
     def _stream_bytes(self, method: str, path: str, **content: Any) -> Iterator[Iterator[bytes]]:
-        started = False
         # A stream pauses while the node waits for another node, which may take minutes.
-        content.setdefault("timeout", httpx.Timeout(LONG_TIMEOUT_S, connect=CONNECT_S))
+        request = _request(method, path, timeout=LONG_TIMEOUT_S, **content)
+        started = False
         try:
-            with self._client.stream(method, path, **content) as response:
+            with closing(self._send(request)) as response:
                 if response.status_code >= 400:
                     response.read()
                 started = True
-                yield self.checked(response).iter_bytes()
+                yield self.checked(response).pieces()
         except UnicodeEncodeError as error:
             raise Failure(NOT_UTF8) from error
-        except NoneServed as error:
-            raise Failure(str(error), self._unreachable) from error
-        except (httpx.TransportError, httpx.InvalidURL) as error:
+        except TransportError as error:
             if not started:
                 raise self._not_reachable() from error
             raise Failure(f"{self.url}: the connection was lost", self._unreachable) from error
 
-    def request(self, method: str, path: str, **content: Any) -> httpx.Response:
+    def request(self, method: str, path: str, **content: Any) -> Response:
         """Send a request and return the response, whatever its status. Raises Failure if none."""
-        limit = httpx.Timeout(content.pop("timeout", TIMEOUT_S), connect=CONNECT_S)
         try:
-            return self._client.request(method, path, timeout=limit, **content)
+            response = self._send(_request(method, path, **content))
+            response.read()
+        except TransportError as error:
+            if error.is_timeout:
+                raise NoAnswer(f"{self.url} did not respond in time", self._unreachable) from error
+            raise self._not_reachable() from error
+        return response
+
+    def _send(self, request: Request) -> Response:
+        """Repeats a refused request if the node has a new credential, as after each start."""
+        bearer = self._bearer
+        response = self._send_with(bearer, request)
+        if response.status_code != HTTPStatus.UNAUTHORIZED or self._read_credential is None:
+            return response
+        credential = self._read_credential()
+        if credential in (None, bearer):
+            return response
+        response.read()
+        self._bearer = credential
+        return self._send_with(credential, request)
+
+    def _send_with(self, bearer: str | None, request: Request) -> Response:
+        headers = {"Authorization": f"Bearer {bearer}"} if bearer else {}
+        try:
+            return self._address.send(request._replace(headers={**request.headers, **headers}))
         except NoneServed as error:
             raise Failure(str(error), self._unreachable) from error
-        except httpx.TimeoutException as error:
-            raise NoAnswer(f"{self.url} did not respond in time", self._unreachable) from error
-        except (httpx.TransportError, httpx.InvalidURL) as error:
-            raise self._not_reachable() from error
-        except UnicodeEncodeError as error:
-            raise Failure(NOT_UTF8) from error
 
     def _not_reachable(self) -> Failure:
         return Failure(
@@ -240,11 +248,11 @@ class Node:
             self._unreachable,
         )
 
-    def checked(self, response: httpx.Response) -> httpx.Response:
+    def checked(self, response: Response) -> Response:
         """The response, unless it is a refusal, which is raised as Failure."""
         if response.status_code < 400:
             return response
-        if response.status_code == httpx.codes.UNAUTHORIZED and self.missing_workspace:
+        if response.status_code == HTTPStatus.UNAUTHORIZED and self.missing_workspace:
             raise NotAdmitted(
                 f"there is no workspace at {self.missing_workspace}, and the node at {self.url} "
                 "requires authentication: run the command as that node's user with --path, or pass "
@@ -253,14 +261,14 @@ class Node:
         kind = _FAILURES.get(response.status_code, Failure)
         raise kind(error_text(response) + self._version_hint(response))
 
-    def _version_hint(self, response: httpx.Response) -> str:
+    def _version_hint(self, response: Response) -> str:
         """What to upgrade, if a node of another version has refused the request as unknown."""
-        is_unknown = response.status_code in (404, 405) or "unknown field" in response.text
+        is_unknown = response.status_code in (404, 405) or b"unknown field" in response.read()
         if not is_unknown or self.restart_notice is not None:
             return ""
         try:
-            health = self._client.get("/health", timeout=CONNECT_S).json()
-        except (httpx.HTTPError, NoneServed, ValueError):  # then report only the refusal
+            health = read_json(self.request("GET", "/health", timeout=CONNECT_S))
+        except Failure:  # then report only the refusal
             return ""
         if not isinstance(health, dict) or "uptimeSeconds" not in health:
             return ""
@@ -268,27 +276,46 @@ class Node:
         return "" if notice is None else f" ({notice})"
 
 
-class _LocalCredential(httpx.Auth):
-    """Repeats a refused request if the node has a new credential, as it does after each start."""
+def _address_for(url: str, certificate: str | None) -> Address | Failover:
+    """One address, or several that are separated by commas. Raises Failure."""
+    try:
+        addresses = [Address(each.rstrip("/"), certificate) for each in url.split(",")]
+    except ValueError as error:
+        raise Failure(f"{url} is not a valid node URL: {error}") from error
+    if len(addresses) == 1:
+        return addresses[0]
+    from node.cli.failover import Failover
 
-    def __init__(self, read_credential: Callable[[], str | None]) -> None:
-        self._read_credential = read_credential
-        self._renewed: str | None = None
+    return Failover(addresses)
 
-    def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response]:
-        if self._renewed is not None:
-            request.headers["Authorization"] = self._renewed
-        response = yield request
-        if response.status_code != httpx.codes.UNAUTHORIZED:
-            return
-        credential = self._read_credential()
-        header = f"Bearer {credential}"
-        if credential is None or header == request.headers.get("Authorization"):
-            return
-        self._renewed = header
-        if isinstance(request.stream, httpx.ByteStream):  # any other body can be read only once
-            request.headers["Authorization"] = header
-            yield request
+
+def _request(
+    method: str,
+    path: str,
+    *,
+    params: Mapping[str, Any] | None = None,
+    fields: Mapping[str, Any] | None = None,
+    content: str | None = None,
+    headers: Mapping[str, str] | None = None,
+    timeout: float | None = None,
+    is_repeatable: bool | None = None,
+) -> Request:
+    """`params` are sent in the query, and `fields` as a JSON body. Raises Failure."""
+    headers = {"User-Agent": f"mnemesh/{VERSION}", **(headers or {})}
+    if fields is not None:
+        content = json.dumps(fields, ensure_ascii=False, separators=(",", ":"))
+        headers["Content-Type"] = "application/json"
+    try:
+        if params:
+            texts = {
+                name: json.dumps(x) if isinstance(x, bool) else x for name, x in params.items()
+            }
+            path += f"?{urlencode(texts, doseq=True)}"
+        path = quote(path, safe=URL_SIGNS)
+        body = None if content is None else content.encode()
+    except UnicodeEncodeError as error:
+        raise Failure(NOT_UTF8) from error
+    return Request(method, path, headers, body, timeout or TIMEOUT_S, is_repeatable)
 
 
 class NoAnswer(Failure):
@@ -305,8 +332,8 @@ class NotAdmitted(Failure):
 
 _FAILURES: Final[Mapping[int, type[Failure]]] = {
     **dict.fromkeys(BUSY, NodeBusy),
-    httpx.codes.UNAUTHORIZED: NotAdmitted,
-    httpx.codes.FORBIDDEN: NotAdmitted,
+    HTTPStatus.UNAUTHORIZED: NotAdmitted,
+    HTTPStatus.FORBIDDEN: NotAdmitted,
 }
 
 
@@ -325,16 +352,16 @@ def unless_refused(request: Callable[[], Any]) -> Any:
         return None
 
 
-def problem_of(response: httpx.Response) -> dict[str, Any]:
+def problem_of(response: Response) -> dict[str, Any]:
     """The JSON object of a refusal; empty if it has none."""
     try:
-        body = response.json()
+        body = json.loads(response.read())
     except ValueError:
         return {}
     return body if isinstance(body, dict) else {}
 
 
-def error_text(response: httpx.Response) -> str:
+def error_text(response: Response) -> str:
     """The error of a refused request, with a hint for a missing token or agent."""
     problem = problem_of(response)
     text = str(problem.get("error") or problem.get("status") or f"HTTP {response.status_code}")
@@ -374,12 +401,12 @@ def _lines(parts: Iterable[bytes]) -> Iterator[str]:
         yield rest.decode("utf-8", "replace")
 
 
-def read_json(response: httpx.Response) -> Any:
+def read_json(response: Response) -> Any:
     """The parsed body. Raises Failure when it is not JSON."""
     try:
-        return response.json()
+        return json.loads(response.read())
     except ValueError as error:
-        raise Failure(f"the server at {response.url.host} is not a mnemesh node") from error
+        raise Failure(f"the server at {response.host} is not a mnemesh node") from error
 
 
 def open_node(
@@ -536,22 +563,6 @@ def _not_running_text(workspace: Workspace) -> str:
     return f"the node of {workspace.root} is not running; start it with `{command}`"
 
 
-def _trust(urls: Iterable[str], certificate: str | None) -> ssl.SSLContext:
-    """TLS trust for this certificate only, ignoring host names; without one, the system CAs.
-
-    For plain HTTP nothing is trusted: loading the CAs takes longer than a request.
-    """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    if all(url.lower().startswith("http:") for url in urls):
-        return context
-    if certificate is None:
-        return ssl.create_default_context()
-    context.check_hostname = False
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    context.load_verify_locations(cadata=certificate)
-    return context
-
-
 def _sent_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
     """The fields that are set, with a zone for each time.
 
@@ -572,7 +583,7 @@ def http_request(operation: str, fields: Mapping[str, Any]) -> dict[str, Any]:
         path = re.sub(r"\{(\w+)\}", lambda name: quote(str(sent.pop(name[1])), safe=""), path)
     except UnicodeEncodeError as error:
         raise Failure(NOT_UTF8) from error
-    return {"method": method, "path": path, "json" if method == "POST" else "params": sent}
+    return {"method": method, "path": path, "fields" if method == "POST" else "params": sent}
 
 
 _REQUESTS: Final = Api(lambda operation, kind, fields, is_read: http_request(operation, fields))

@@ -9,27 +9,8 @@ from contextlib import contextmanager
 from typing import Final
 
 import click
-from rich.console import Console
-from rich.progress import (
-    BarColumn,
-    MofNCompleteColumn,
-    Progress,
-    ProgressColumn,
-    Task,
-    TextColumn,
-    TimeRemainingColumn,
-)
-from rich.text import Text
 
 LINE_S: Final = 10.0  # seconds between progress lines without a terminal
-
-
-class _Rate(ProgressColumn):
-    """Items per second."""
-
-    def render(self, task: Task) -> Text:
-        speed = task.finished_speed or task.speed
-        return Text(f"{speed:,.0f}/s" if speed else "-/s")
 
 
 @contextmanager
@@ -42,9 +23,9 @@ def shown_progress(
     """
     number = total if callable(total) else lambda: total
     if sys.stderr.isatty():
-        known = (BarColumn(), MofNCompleteColumn(), _Rate(), TimeRemainingColumn())
-        columns = (TextColumn("{task.completed:,}"), _Rate()) if total is None else known
-        with Progress(TextColumn(what), *columns, console=Console(stderr=True)) as progress:
+        from node.cli.progress_bar import progress_bar
+
+        with progress_bar(what, has_total=total is not None) as progress:
             task = progress.add_task(what, total=number(), completed=done)
             yield lambda count: progress.update(task, advance=count, total=number())
         return

@@ -3,22 +3,23 @@
 from __future__ import annotations
 
 import re
-from typing import Any, Final, Literal, cast
+from typing import TYPE_CHECKING, Any, Final, Literal, cast
 
 import click
 from rich.text import Text
 
-from mnemesh.types import HitFilters
 from node.cli.command_group import agent_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import given_filters, hit_filter_options
 from node.cli.highlight import excerpt, highlighted, word_pattern
-from node.cli.members import labels
 from node.cli.node_api import Api, Node, with_node
 from node.cli.terminal import created, print_json, print_lines, safe, table, writer
 from node.cli.times import local_now
 from node.cli.user_options import all_users_option, no_general_option
 from node.search.degraded import warnings
+
+if TYPE_CHECKING:
+    from mnemesh.types import HitFilters
 
 ADVICE: Final = {
     "late": "timed out; allow more time with `--deadline`",
@@ -189,6 +190,8 @@ def _print_mesh(node: Node, mesh: dict[str, Any], *, is_empty: bool) -> None:
 
     For an empty result, also print the reason and a remedy.
     """
+    from node.cli.members import labels  # most recalls ask no other node
+
     if not mesh["asked"]:
         click.echo(f"no other node was asked: {safe(mesh['reason'])}")
         return

@@ -5,12 +5,11 @@ from __future__ import annotations
 import json
 from datetime import datetime
 from textwrap import shorten
-from typing import IO, Any, Final, Literal, cast
+from typing import IO, TYPE_CHECKING, Any, Final, Literal, cast
 from uuid import uuid4
 
 import click
 
-from mnemesh.types import HitFilters
 from node.cli.calls import AGENT, Answer, argument, calls, calls_long, flag, option
 from node.cli.command_group import CommandGroup, Failure, agent_option, cursor_option, json_option
 from node.cli.command_help import Command
@@ -20,6 +19,9 @@ from node.cli.terminal import age, memory_count, one_line, print_json, print_pai
 from node.cli.times import local_now
 from node.cli.user_options import GENERAL_HELP, general_option
 from node.sessions.outcome_text import outcome_text
+
+if TYPE_CHECKING:
+    from mnemesh.types import HitFilters
 
 
 def _echo_lines(text: str, indent: str = "") -> None:

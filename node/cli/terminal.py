@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 from rich.cells import cell_len, set_cell_size
 
-from erasure.offline.report import escaped, printable
+from erasure.offline.escaping import escaped, printable
 
 if TYPE_CHECKING:
     from rich.text import Text

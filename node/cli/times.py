@@ -14,8 +14,7 @@ from zoneinfo import ZoneInfo
 
 import click
 
-from mnemesh.local_days import read_iso
-from storage.identity.clock import is_future
+from mnemesh.local_days import is_future, read_iso
 
 _AGE: Final = re.compile(r"(\d{1,6})([smhdy])")
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "y": 86_400 * 365}

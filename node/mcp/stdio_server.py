@@ -20,11 +20,11 @@ from typing import Any, Final
 import msgspec
 
 from mnemesh.local_days import LOCAL, in_callers_zone
+from mnemesh.versions import VERSION
 from node.mcp import messages
 from node.mcp.catalog import IDENTITY_URI, INSTRUCTIONS, UNKNOWN_AUDIENCE
 from node.mcp.messages import INTERNAL_ERROR, INVALID_PARAMS, Json, RpcError
 from node.mcp.stdio_transport import StdioTransport
-from node.version import VERSION
 
 AUDIENCE_S: Final = 0.4
 """Seconds after the start until which the handshake waits for the node."""

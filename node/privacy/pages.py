@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from functools import cache
 from typing import TYPE_CHECKING
 
-from erasure.offline.report import printable
+from erasure.offline.escaping import printable
 
 if TYPE_CHECKING:
     from jinja2 import Environment

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import logging
 import os
 import stat
 from collections.abc import Iterator, Mapping
@@ -14,15 +13,12 @@ import msgspec
 
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.folders import ownership_fault, workspace_folder
-from mnemesh.versions import VERSION_FILE
+from mnemesh.versions import VERSION, VERSION_FILE
 from mnemesh.volumes import remove_group_access
 from node.process import mount_points
-from node.version import VERSION
 from storage.durable_files import try_lock, write_file
 from storage.errors import StartRefused
 from storage.paths import is_folder
-
-log = logging.getLogger(__name__)
 
 _LOCK_WAIT_S = 0.1
 """How long a node waits for the lock, which `running_pid` takes for a moment."""
@@ -234,6 +230,9 @@ class Workspace(msgspec.Struct, frozen=True):
         try:
             mount_points.note(self.root, self.folders_file, folders)
         except OSError as error:  # a full disk must not keep a node from starting or stopping
+            import logging  # every command imports this module, and few need a log
+
+            log = logging.getLogger(__name__)
             log.warning("%s cannot be written: %s", self.folders_file, error.strerror)
 
     def check_owner(self, folder: Path | None = None) -> None:

@@ -14,9 +14,9 @@ NDJSON: Final = "application/x-ndjson"
 STREAMS: Final = ("watch",)
 """Endless responses, for which the clients have methods with flow control."""
 WIDER: Final = {
-    ("import_memories", "lines"): "Sequence[types.ImportLine | types.ExportLine]",
-    ("remember_batch", "memories"): "Sequence[types.MemoryInput | MemoryDraft | str]",
-    ("put_items", "items"): "Sequence[types.ItemInput | ItemDraft]",
+    ("import_memories", "lines"): "Sequence[mnemesh.types.ImportLine | mnemesh.types.ExportLine]",
+    ("remember_batch", "memories"): "Sequence[mnemesh.types.MemoryInput | MemoryDraft | str]",
+    ("put_items", "items"): "Sequence[mnemesh.types.ItemInput | ItemDraft]",
 }
 """Arguments that also take a result of another operation, or a value of the direct methods."""
 POSITIONAL: Final = {("restrict", "memories"), ("lift_restriction", "memories")}
@@ -40,12 +40,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from datetime import date, datetime, timedelta
-from typing import Any, Literal
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Literal
 
-import mnemesh.types
-from mnemesh import types
 from mnemesh.client.api_method import Awaited, Blocking, api_method
 from mnemesh.client.values import ItemDraft, MemoryDraft, RecallFilters
+
+if TYPE_CHECKING:
+    import mnemesh.types
+else:  # it loads `mnemesh.types` on first use, and the command line needs none of them
+    mnemesh = import_module("mnemesh")
 
 
 class Operations:
@@ -131,7 +135,7 @@ def _method(verb: str, path: str, operation: dict[str, Any], types: Types) -> Me
     )
 
     def declared(parameter: Parameter) -> str:
-        kind = types.annotation(parameter.schema, is_input=True, prefix="types.")
+        kind = types.annotation(parameter.schema, is_input=True, prefix="mnemesh.types.")
         kind = WIDER.get((name, parameter.key), kind)
         if parameter.key in ALSO_TAKES:
             kind = f"{ALSO_TAKES[parameter.key]} | {kind}"
@@ -144,13 +148,12 @@ def _method(verb: str, path: str, operation: dict[str, Any], types: Types) -> Me
     result = _result(operation, types)
     # The method `list` hides the builtin within the class, but not within a method.
     returned = result.replace("list[", "Sequence[")
-    kind = result.replace("types.", "mnemesh.types.")  # an argument may be named `types`
     fields = ", ".join(f"{each.key!r}: {python_name(each.key)}" for each in parameters)
     return Method(
         name,
         f"({', '.join(arguments)}) -> {returned}",
         docstring(_about(verb, path, operation, parameters), 2),
-        f"self._invoke({name!r}, {kind}, {{{fields}}}, is_read={verb == 'GET'})",
+        f"self._invoke({name!r}, lambda: {result}, {{{fields}}}, is_read={verb == 'GET'})",
     )
 
 
@@ -171,7 +174,7 @@ def _result(operation: dict[str, Any], types: Types) -> str:
     successes = (each for status, each in operation["responses"].items() if status < "300")
     options = []
     for media, schema in (_only(each["content"]) for each in successes):
-        kind = types.annotation(schema, is_input=False, prefix="types.")
+        kind = types.annotation(schema, is_input=False, prefix="mnemesh.types.")
         if media == NDJSON:
             kind = f"list[{kind}]"
         unparsed = "bytes" if media == ZIP else "str"

@@ -229,7 +229,8 @@ def _python_api() -> str:
 def _api_methods() -> Iterator[tuple[str, str, str]]:
     for name, method in inspect.getmembers(Api, inspect.iscoroutinefunction):
         summary = " ".join((method.__doc__ or "").partition("\n\n")[0].split())
-        yield f"`{name}`", summary, f"`{method.__annotations__['return'].replace('types.', '')}`"
+        result = method.__annotations__["return"].replace("mnemesh.types.", "")
+        yield f"`{name}`", summary, f"`{result}`"
 
 
 def _further_client_members() -> Iterator[tuple[str, str, str]]:

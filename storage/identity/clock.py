@@ -10,7 +10,7 @@ from __future__ import annotations
 import ctypes
 import threading
 from collections.abc import Callable
-from datetime import UTC, datetime, time, timedelta
+from datetime import datetime
 from enum import Enum
 
 from storage.model import Hlc
@@ -21,7 +21,6 @@ DRIFT_MS = 5_000
 """Milliseconds that a timestamp may be ahead of the wall clock and still be accepted."""
 PARK_MS = 60_000
 """Up to this far ahead, a timestamp can be accepted later; beyond, the sender's clock is wrong."""
-_MAX_UTC_OFFSET = timedelta(hours=14)
 _TIME_ERROR = 5  # of ntp_adjtime(3): the clock is not synchronised
 
 
@@ -36,15 +35,6 @@ class ObserveResult(Enum):
 def wall_ms(wall: Callable[[], datetime]) -> int:
     """The time of a wall clock in milliseconds since 1970."""
     return int(wall().timestamp() * 1000)
-
-
-def is_future(moment: datetime, now: datetime) -> bool:
-    """Whether `moment` is after `now`.
-
-    Midnight in UTC stands for a date, which is in the future until it begins in some time zone.
-    """
-    is_date = moment.timetz() == time(tzinfo=UTC)
-    return moment > (now + _MAX_UTC_OFFSET if is_date else now)
 
 
 class _Timex(ctypes.Structure):

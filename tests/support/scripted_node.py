@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-import httpx
 import pytest
+
+from node.cli.transport import Address, Request, Response, TransportError
 
 URL = "http://127.0.0.1:1"
 Script = list[tuple[int, list[object]]]
@@ -17,20 +18,22 @@ SILENCE = 0
 """The status of no answer for a second."""
 
 
-def answer_with(
-    monkeypatch: pytest.MonkeyPatch, *answers: str | httpx.TransportError
-) -> list[httpx.Request]:
-    """Give each request the next body or error, without a socket; returns the requests."""
-    sent: list[httpx.Request] = []
+def response_of(status: int, body: bytes) -> Response:
+    return Response("127.0.0.1", status, {}, (piece for piece in [body]))
 
-    def handle(_: httpx.HTTPTransport, request: httpx.Request) -> httpx.Response:
+
+def answer_with(monkeypatch: pytest.MonkeyPatch, *answers: str | TransportError) -> list[Request]:
+    """Give each request the next body or error, without a socket; returns the requests."""
+    sent: list[Request] = []
+
+    def handle(_: Address, request: Request) -> Response:
         answer = answers[len(sent)]
         sent.append(request)
         if isinstance(answer, Exception):
             raise answer
-        return httpx.Response(200, text=answer)
+        return response_of(200, answer.encode())
 
-    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", handle)
+    monkeypatch.setattr(Address, "send", handle)
     return sent
 
 

@@ -13,6 +13,8 @@ import msgspec
 from mnemesh.client.exceptions import ProtocolError
 from mnemesh.client.wire.messages import MAX_FRAME, Reply, Request
 
+READ_BYTES: Final = 64 * 1024
+"""The most bytes that one read takes from a socket."""
 HEADER: Final = 4  # bytes of the length before a frame
 
 T = TypeVar("T")

@@ -6,11 +6,10 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
-from mnemesh.types import ChangeItem
 from node.cli.calls import AGENT, Answer, argument, calls, option, value_of
 from node.cli.command_group import ERROR, CommandGroup, Failure, agent_option, combined, json_option
 from node.cli.command_help import Command
@@ -26,6 +25,9 @@ from node.cli.terminal import age, one_line, print_json, print_pairs, safe, tabl
 from node.cli.user_options import all_users_option
 from node.importing.origins import Origin, label
 from node.text_files import TextError, json_objects
+
+if TYPE_CHECKING:
+    from mnemesh.types import ChangeItem
 
 AT_ONCE: Final = 500
 """Operations per request; each request is atomic."""

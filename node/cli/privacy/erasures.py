@@ -10,14 +10,13 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Callable, Iterator, Sequence
+from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
-import httpx
 
 from erasure.offline.glossary import count_lines, leftover_headline, tier_lines
-from mnemesh.types import ScopeInput
 from node.cli.command_group import (
     ERASURE_USAGE,
     ERROR,
@@ -49,7 +48,11 @@ from node.cli.terminal import (
     safe,
     table,
 )
+from node.cli.transport import Response
 from storage.model import name_key
+
+if TYPE_CHECKING:
+    from mnemesh.types import ScopeInput
 
 if TYPE_CHECKING:
     from erasure.offline.report import Summary
@@ -91,14 +94,14 @@ class SelectionTooLarge(Failure):
     """With what goes with its memories, a list is more than one erasure can have."""
 
 
-def checked(response: httpx.Response) -> httpx.Response:
+def checked(response: Response) -> Response:
     """The response of a successful request. Raises Failure with the exit code of its status."""
     if response.status_code < 400:
         return response
     kind = (
         SelectionTooLarge if problem_of(response).get("code") == "selection_too_large" else Failure
     )
-    if response.status_code == httpx.codes.SERVICE_UNAVAILABLE:
+    if response.status_code == HTTPStatus.SERVICE_UNAVAILABLE:
         kind = NodeBusy
     raise kind(error_text(response), _EXITS.get(response.status_code, ERROR))
 
@@ -463,7 +466,7 @@ def certificate(
             f"--with: unknown document {unknown[0]}; choose from {', '.join(EXTRAS)}", ERASURE_USAGE
         )
     erasure_id = find_erasure(node, erasure_id)
-    envelope = checked(node.send(Api.erasure_certificate, erasure_id)).content
+    envelope = checked(node.send(Api.erasure_certificate, erasure_id)).read()
     is_archive = output.suffix.lower() == ".zip" and not html and not output.is_dir()
     if wanted and (html or is_archive or output.suffix == ".json"):
         raise Failure("--with requires PLACE to be a folder", ERASURE_USAGE)
@@ -494,7 +497,7 @@ def certificate(
 
 
 def _write_archive(node: Node, erasure_id: str, output: Path, *, force: bool) -> None:
-    packed = checked(node.send(Api.erasure_evidence, erasure_id)).content
+    packed = checked(node.send(Api.erasure_evidence, erasure_id)).read()
     with new_file(output, force=force) as opened:
         opened.write(packed)
     click.echo(f"wrote  {output}")
@@ -511,9 +514,9 @@ def _page(node: Node, erasure_id: str, documents: dict[str, bytes]) -> bytes:
 def _consistent_documents(node: Node, erasure_id: str, kinds: Sequence[str]) -> dict[str, bytes]:
     """The files by name; read again if the tree head changed, as the proof must match it."""
     for _ in range(MAX_READS):
-        head = node.send(Api.erasure_head, erasure_id).content
+        head = node.send(Api.erasure_head, erasure_id).read()
         files = {name: data for kind in kinds for name, data in _documents(node, erasure_id, kind)}
-        if "head.json" not in files or node.send(Api.erasure_head, erasure_id).content == head:
+        if "head.json" not in files or node.send(Api.erasure_head, erasure_id).read() == head:
             return files
     raise Failure("the ledger kept changing while the documents were being read; try again")
 
@@ -527,9 +530,9 @@ def _documents(node: Node, erasure_id: str, kind: str) -> list[tuple[str, bytes]
         return []
     checked(response)
     if kind == "log":
-        return [("log.jsonl", response.content)]
+        return [("log.jsonl", response.read())]
     if kind in ("closure", "proof", "head", "trust"):
-        return [(f"{kind}.json", response.content)]
+        return [(f"{kind}.json", response.read())]
     documents = read_json(response)
     return [
         (f"{kind}/{name}-{number:04d}.json", json.dumps(document).encode())

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 import click
 
-from mnemesh.types import ScopeInput
 from node.cli.calls import (
     CURSOR,
     Answer,
@@ -26,6 +25,9 @@ from node.cli.privacy.subject_list import memory_parts
 from node.cli.privacy.user_options import AGENT_OF_USER, PROJECT_OF_USER, USER_ID
 from node.cli.terminal import next_page, print_json, print_pairs, table
 from node.cli.times import day
+
+if TYPE_CHECKING:
+    from mnemesh.types import ScopeInput
 
 MAX_HELD: Final = 10_000
 """Maximum memories per hold."""

@@ -73,7 +73,7 @@ def ledger_export(node: Node, output: Path, force: bool) -> None:
     count = 0
     with new_file(output, force=force) as file:
         while True:
-            page = checked(node.send(Api.ledger_entries, first=count + 1, limit=PAGE)).content
+            page = checked(node.send(Api.ledger_entries, first=count + 1, limit=PAGE)).read()
             start, *entries = page.splitlines(keepends=True)
             file.writelines([start, *entries] if count == 0 else entries)
             count += len(entries)

@@ -227,7 +227,7 @@ def request_letter(node: Node, number: int) -> None:
     Example:
       mnemesh request letter 7
     """
-    click.echo(safe(node.checked(node.send(Api.request_letter, number)).text), nl=False)
+    click.echo(safe(node.checked(node.send(Api.request_letter, number)).read().decode()), nl=False)
     answer = node.call(Api.get_request, number)
     is_about_steps = (
         answer["decision"] in ("granted", "partly") or answer["refusal_ground"] == "no-data"

@@ -17,6 +17,7 @@ from pydantic import Field
 from erasure import bundle, order_progress, requests
 from erasure.offline.schema import BASES
 from erasure.progress import read_outcome
+from mnemesh.local_days import is_future
 from node.access.tokens import Permission
 from node.api.inputs import (
     Day,
@@ -40,7 +41,6 @@ from node.privacy.operations.user_places import find_places
 from node.privacy.request_state import NextStep, OpenStep, RequestFile
 from node.validation import not_allowed, one_of
 from storage.errors import Conflict, InvalidInput
-from storage.identity.clock import is_future
 from storage.identity.order_records import Verdict
 from storage.model import NodeId, ScopeKind, iso_time
 from storage.postgres.pool import Tx

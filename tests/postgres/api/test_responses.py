@@ -106,7 +106,7 @@ def comparable(value: Any) -> Any:
 def check_client_types(responses: dict[str, list[httpx.Response]]) -> None:
     """The client reads each response whole, as the type that its method declares."""
     paths = responses["GET /openapi.json"][0].json()["paths"]
-    kinds = BlockingApi(lambda name, kind, fields, is_read: kind)
+    kinds = BlockingApi(lambda name, kind, fields, is_read: kind())
     seen = set()
     for route, answers in responses.items():
         verb, path = route.split()

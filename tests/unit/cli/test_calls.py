@@ -44,7 +44,7 @@ def test_only_constants_and_given_options_are_sent(
     sent = answer_with(monkeypatch, '{"count": 2}')
     done = CliRunner().invoke(find, f"tea {given} --url {URL}")
     assert done.output == "found 2\n"
-    assert json.loads(sent[0].content) == {"query": "tea", "reach": "local", **fields}
+    assert json.loads(sent[0].body) == {"query": "tea", "reach": "local", **fields}
 
 
 def test_json_is_printed_instead_of_the_text(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -62,7 +62,7 @@ def test_a_converted_value_is_sent_instead_of_the_given_one(
 
     sent = answer_with(monkeypatch, "{}")
     CliRunner().invoke(shout, f"tea --url {URL}")
-    assert json.loads(sent[0].content) == {"query": "TEA"}
+    assert json.loads(sent[0].body) == {"query": "TEA"}
 
 
 @pytest.mark.slow

@@ -7,7 +7,6 @@ import os
 import time
 from pathlib import Path
 
-import httpx
 import pytest
 from click.testing import CliRunner
 
@@ -18,6 +17,7 @@ from node.cli.main import cli
 from node.cli.mcp_command import NodeLink
 from node.cli.node_api import Node
 from node.cli.progress import shown_progress
+from node.cli.transport import TransportError
 from node.mcp.stdio_server import NoNode
 from tests.support.scripted_node import SILENCE, URL, a_node_that_says, answer_with
 
@@ -102,7 +102,7 @@ def test_an_argument_that_is_no_utf8_is_not_taken_for_a_dead_node(command: tuple
     ("option", "text"),
     [
         (("--token", "é"), "the token contains invalid characters"),
-        (("--url", "http://[::1"), "http://[::1 is not a valid node URL: Invalid port: ':1'"),
+        (("--url", "http://[::1"), "http://[::1 is not a valid node URL: Invalid IPv6 URL"),
         (("--url", "ftp://h"), "ftp://h is not a valid node URL: the scheme must be http or https"),
     ],
 )
@@ -139,23 +139,23 @@ def test_a_recall_marks_what_came_without_a_signature() -> None:
     assert tiers == [["mesh", "True"], ["unsigned", "False"]]
 
 
-@pytest.mark.parametrize("error", [httpx.ReadTimeout, httpx.RemoteProtocolError])
+@pytest.mark.parametrize("error", [TimeoutError, ConnectionResetError])
 def test_an_mcp_call_that_may_have_run_is_not_sent_again(
-    monkeypatch: pytest.MonkeyPatch, error: type[httpx.TransportError]
+    monkeypatch: pytest.MonkeyPatch, error: type[OSError]
 ) -> None:
-    sent = answer_with(monkeypatch, RESULT, error(""), RESULT)
+    sent = answer_with(monkeypatch, RESULT, TransportError(error()), RESULT)
     link = NodeLink(None, URL, None, None)
     link.ask({"id": 1})
     with pytest.raises(NoNode):
         link.ask({"id": 2})
-    assert [json.loads(each.content)["id"] for each in sent] == [1, 2]
+    assert [json.loads(each.body)["id"] for each in sent] == [1, 2]
 
 
-@pytest.mark.parametrize("error", [httpx.ConnectError, httpx.ConnectTimeout])
+@pytest.mark.parametrize("error", [ConnectionRefusedError, TimeoutError])
 def test_an_mcp_call_that_got_no_connection_is_sent_again(
-    monkeypatch: pytest.MonkeyPatch, error: type[httpx.TransportError]
+    monkeypatch: pytest.MonkeyPatch, error: type[OSError]
 ) -> None:
-    answer_with(monkeypatch, RESULT, error(""), RESULT)
+    answer_with(monkeypatch, RESULT, TransportError(error(), was_sent=False), RESULT)
     link = NodeLink(None, URL, None, None)
     assert [link.ask({"id": 1}), link.ask({"id": 2})] == [json.loads(RESULT)] * 2
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-import httpx
 import pytest
 from click.testing import CliRunner
 
@@ -13,7 +12,9 @@ from mnemesh import hook
 from node.cli import node_api
 from node.cli.command_group import Failure
 from node.cli.main import cli
+from node.cli.transport import Address, Request, Response
 from node.process.workspace import Workspace
+from tests.support.scripted_node import response_of
 
 PUBLISHED = "http://127.0.0.1:3999"
 
@@ -27,13 +28,13 @@ def accept_only(monkeypatch: pytest.MonkeyPatch, credential: str) -> list[str | 
     """Answer requests as a node with this credential does; returns the tokens that were sent."""
     sent: list[str | None] = []
 
-    def handle(_: httpx.HTTPTransport, request: httpx.Request) -> httpx.Response:
-        sent.append(request.headers.get("authorization", "").removeprefix("Bearer ") or None)
+    def handle(_: Address, request: Request) -> Response:
+        sent.append(request.headers.get("Authorization", "").removeprefix("Bearer ") or None)
         if sent[-1] == credential:
-            return httpx.Response(200, json={})
-        return httpx.Response(401, json={"error": "malformed token"})
+            return response_of(200, b"{}")
+        return response_of(401, b'{"error": "malformed token"}')
 
-    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", handle)
+    monkeypatch.setattr(Address, "send", handle)
     return sent
 
 

@@ -7,14 +7,13 @@ import re
 import sys
 from typing import Final
 
-from rich.text import Text
+import click
 
 from node.cli.terminal import safe
 from storage.text.spellings import pattern_of, without_loose_marks
 
 EXCERPT: Final = 400
 """Length of an excerpt in characters."""
-STYLE: Final = "bold yellow"
 MAX_WORDS: Final = 32
 """Maximum number of query words that are highlighted."""
 SHORT_WORD: Final = 2
@@ -56,12 +55,11 @@ def excerpt(text: str, words: re.Pattern[str] | None, length: int = EXCERPT) -> 
     return f"{'… ' if start else ''}{text[start:end].strip()}{' …' if end < len(text) else ''}"
 
 
-def highlighted(text: str, words: re.Pattern[str] | None) -> Text:
+def highlighted(text: str, words: re.Pattern[str] | None) -> str:
     """The text without control characters; matches are coloured if `has_colours`."""
-    shown = Text(safe(text))
-    if words is not None and has_colours():
-        shown.highlight_regex(words, STYLE)
-    return shown
+    if words is None or not has_colours():
+        return safe(text)
+    return words.sub(lambda found: click.style(found[0], fg="yellow", bold=True), safe(text))
 
 
 def has_colours() -> bool:

@@ -6,14 +6,13 @@ import re
 from typing import TYPE_CHECKING, Any, Final, Literal, cast
 
 import click
-from rich.text import Text
 
 from node.cli.command_group import agent_option, json_option
 from node.cli.command_help import Command
 from node.cli.filter_options import given_filters, hit_filter_options
 from node.cli.highlight import excerpt, highlighted, word_pattern
 from node.cli.node_api import Api, Node, with_node
-from node.cli.terminal import created, print_json, print_lines, safe, table, writer
+from node.cli.terminal import Styled, created, print_json, print_lines, safe, table, writer
 from node.cli.times import local_now
 from node.cli.user_options import all_users_option, no_general_option
 from node.search.degraded import warnings
@@ -161,27 +160,27 @@ def recall(
     print_lines(warnings(answer["meta"]["degraded"]), err=True)
 
 
-def _hit_text(hit: dict[str, Any], words: re.Pattern[str] | None, *, full: bool) -> Text:
+def _hit_text(hit: dict[str, Any], words: re.Pattern[str] | None, *, full: bool) -> str:
     """A hit's text with the query's words marked, then its neighbours, source and remarks."""
 
-    def marked(content: str) -> Text:
+    def marked(content: str) -> str:
         return highlighted(content if full else excerpt(content, words), words)
 
     text = marked(hit["content"])
     for neighbour in hit.get("around", ()):
-        text.append(f"\n{_neighbour_label(hit, neighbour)}: ", "dim")
-        text.append(marked(neighbour["content"]))
+        text += click.style(f"\n{_neighbour_label(hit, neighbour)}: ", dim=True)
+        text += marked(neighbour["content"])
     if "claim" in hit:  # its path in the knowledge graph
-        text.append(f"\n{safe(hit['claim'])}", "dim")
+        text += click.style(f"\n{safe(hit['claim'])}", dim=True)
     elif hit["source_id"] is not None:
-        text.append(f"\nfrom {safe(hit['source_id'])}", "dim")
+        text += click.style(f"\nfrom {safe(hit['source_id'])}", dim=True)
     if rivals := hit.get("conflicts_with"):
-        text.append(f"\nconflicts with {safe(rivals)}", "yellow")
+        text += click.style(f"\nconflicts with {safe(rivals)}", fg="yellow")
     if dates := [tag for tag in hit["tags"] if tag.startswith(("from:", "until:"))]:
-        text.append(f"\n{safe(dates)}", "dim")
+        text += click.style(f"\n{safe(dates)}", dim=True)
     for each in hit.get("outdated", ()):
         ended = f"{each['fact']} outdated since {each['since']}".lstrip()
-        text.append(f"\n{safe(ended)}", "yellow")
+        text += click.style(f"\n{safe(ended)}", fg="yellow")
     return text
 
 
@@ -243,7 +242,7 @@ def _hit(hit: dict[str, Any]) -> tuple[object, ...]:
         created(hit),
         writer(hit),
         _tier(hit),
-        hit["content"],
+        Styled(hit["content"]),
     )
 
 
@@ -262,8 +261,8 @@ def _explained(hit: dict[str, Any]) -> tuple[object, ...]:
         if round(each["part"], 3)
     )
     shares += f"; relevance {hit['relevance']:.3f}"
-    text = Text(f"{safe(hit['id'])}\n") + hit["content"] + Text(f"\n{safe(shares)}", "dim")
-    return (score, *parts, *rest[:-1], text)
+    text = f"{safe(hit['id'])}\n{hit['content']}\n{click.style(safe(shares), dim=True)}"
+    return (score, *parts, *rest[:-1], Styled(text))
 
 
 COMMANDS = (recall,)

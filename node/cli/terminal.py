@@ -10,20 +10,21 @@ import shutil
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import click
 from rich.cells import cell_len, set_cell_size
 
 from erasure.offline.escaping import escaped, printable
 
-if TYPE_CHECKING:
-    from rich.text import Text
-
 PLAIN_WIDTH: Final = 120  # columns, if the width is unknown
 MIN_WRAP_WIDTH: Final = 24  # columns
 MEMORY_HEADS: Final = ("id", "created", "agent", "type", "text")
 """The columns of `memory_rows`."""
+
+
+class Styled(str):
+    """A cell of a table that is `safe` already, apart from the codes of `click.style`."""
 
 
 def terminal_width() -> int:
@@ -61,17 +62,13 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     Nothing is truncated: if the last column has too little room, each row is printed as a block.
     A file or a pipe has no width unless $COLUMNS is set, and gets one line for each row.
     """
-    from rich import box  # 70 ms, which commands without a table do not spend
-    from rich.console import Console
-    from rich.table import Table
-    from rich.text import Text
-
-    cells = [[cell if isinstance(cell, Text) else Text(safe(cell)) for cell in row] for row in rows]
+    styled = [[cell if isinstance(cell, Styled) else safe(cell) for cell in row] for row in rows]
+    cells = [[click.unstyle(cell) for cell in row] for row in styled]
     if not cells:
         sys.stdout.write("none\n")
         return
     columns = [
-        [Text(head), *column] for head, column in zip(heads, zip(*cells, strict=True), strict=True)
+        [head, *column] for head, column in zip(heads, zip(*cells, strict=True), strict=True)
     ]
     if not sys.stdout.isatty() and not os.environ.get("COLUMNS"):
         _print_unwrapped(columns)
@@ -81,29 +78,38 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     if room < _readable_width(columns[-1]):
         _print_blocks(heads, cells)
         return
+    _print_wrapped(heads, styled)
+
+
+def _print_wrapped(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    from rich import box  # 35 ms, which only a table in a terminal needs
+    from rich.console import Console
+    from rich.table import Table
+    from rich.text import Text
+
     shown = Table(box=box.SIMPLE_HEAD, pad_edge=False)
     for position, head in enumerate(heads):
         last = position + 1 == len(heads)
         shown.add_column(head, overflow="fold", no_wrap=not last, ratio=1 if last else None)
-    for row in cells:
-        shown.add_row(*row)
+    for row in rows:
+        shown.add_row(*map(Text.from_ansi, row))
     Console(
         file=sys.stdout,
         width=terminal_width(),
-        height=len(cells),  # without it rich ignores the width for TERM=dumb
+        height=len(rows),  # without it rich ignores the width for TERM=dumb
         highlight=False,
         emoji=False,
         no_color=bool(os.environ.get("NO_COLOR")),  # rich 13 also obeys an empty value
     ).print(shown)
 
 
-def _print_unwrapped(columns: Sequence[Sequence[Text]]) -> None:
+def _print_unwrapped(columns: Sequence[Sequence[str]]) -> None:
     """Print the layout of a terminal, but with each row on one line, however long that is.
 
     Rich pads every row to the longest one, so one text of 20 kB among 1,000 rows makes it write
     20 MB. For short rows it takes ten times the CPU time of this function.
     """
-    texts = [[cell.plain.replace("\n", " ") for cell in column] for column in columns]
+    texts = [[cell.replace("\n", " ") for cell in column] for column in columns]
     widths = [max(map(cell_len, column)) for column in texts[:-1]]
     lines = []
     for *first, last in zip(*texts, strict=True):
@@ -116,22 +122,22 @@ def _print_unwrapped(columns: Sequence[Sequence[Text]]) -> None:
     sys.stdout.write(f"\n{body}\n")
 
 
-def _readable_width(column: Sequence[Text]) -> int:
+def _readable_width(column: Sequence[str]) -> int:
     """The least width at which a column breaks no word and is not wrapped into a narrow strip."""
     longest_word = max(map(_longest_word, column))
     longest_line = max(map(_longest_line, column))
     return max(longest_word, min(longest_line, MIN_WRAP_WIDTH))
 
 
-def _longest_line(cell: Text) -> int:
-    return max(map(cell_len, cell.plain.split("\n")))
+def _longest_line(cell: str) -> int:
+    return max(map(cell_len, cell.split("\n")))
 
 
-def _longest_word(cell: Text) -> int:
-    return max(map(cell_len, cell.plain.split()), default=0)
+def _longest_word(cell: str) -> int:
+    return max(map(cell_len, cell.split()), default=0)
 
 
-def _print_blocks(heads: Sequence[str], rows: Iterable[Sequence[Text]]) -> None:
+def _print_blocks(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
     """Print each row as name-value lines, with a blank line between rows.
 
     In so little room, a table of rich would break the ids that users copy.
@@ -139,7 +145,7 @@ def _print_blocks(heads: Sequence[str], rows: Iterable[Sequence[Text]]) -> None:
     for position, row in enumerate(rows):
         if position:
             sys.stdout.write("\n")
-        print_pairs(zip(heads, (cell.plain for cell in row), strict=True))
+        print_pairs(zip(heads, row, strict=True))
 
 
 def print_pairs(pairs: Iterable[tuple[str, object]]) -> None:

@@ -16,7 +16,7 @@ from tests.support.scripted_node import a_node_that_says
 
 pytestmark = pytest.mark.slow
 
-NEVER = "numpy pydantic httpx importlib.metadata rich.console"
+NEVER = "numpy pydantic httpx importlib.metadata rich.text"
 LOOPS = "asyncio trio anyio logging"
 REPORT = "import atexit, sys; atexit.register(lambda: print(*sys.modules, file=sys.stderr))\n"
 COMMAND = "import mnemesh.__main__ as program; program.main()"

@@ -21,7 +21,7 @@ from base64 import b32encode
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path, PurePosixPath
 from typing import Final
 from unicodedata import normalize
@@ -33,6 +33,7 @@ KEPT_CHARS: Final = 60
 LEVEL: Final = 6
 """Characters per level of a path: 30 bits, and only siblings can be confused."""
 MAX_LEVELS: Final = 20
+CACHED_FOLDERS: Final = 256
 _TRAIL: Final = re.compile(rf"@((?:[a-z2-7]{{{LEVEL}}})+)\Z")
 
 
@@ -53,10 +54,10 @@ class Origin:
         path = PurePosixPath(
             readable(str("~" / resolved.relative_to(home) if inside else resolved))
         )
-        levels = [*reversed(path.parents)][1:][: MAX_LEVELS - 1] + [path]
         machine = os.environ.get("MNEMESH_MACHINE") or f"{_machine()}{home if inside else ''}"
         trail, earlier = (
-            "".join(_level(f"{salt}{each}") for each in levels) for salt in (readable(machine), "")
+            _trail_of_folder(salt, path.parent) + _level(f"{salt}{path}")
+            for salt in (readable(machine), "")
         )
         return cls("/".join(path.parts[-2:]).lstrip("~/") or path.name, trail, str(path), earlier)
 
@@ -108,9 +109,15 @@ def _machine() -> str:
     return ""
 
 
+@lru_cache(CACHED_FOLDERS)
+def _trail_of_folder(salt: str, folder: PurePosixPath) -> str:
+    levels = [*reversed(folder.parents), folder][1:MAX_LEVELS]
+    return "".join(_level(f"{salt}{each}") for each in levels)
+
+
 def _level(path: str) -> str:
     digest = hashlib.sha256(normalize("NFC", path).encode()).digest()
-    return b32encode(digest)[:LEVEL].decode().lower()
+    return b32encode(digest[:5])[:LEVEL].decode().lower()
 
 
 def _with_trail(text: str, trail: str) -> str:

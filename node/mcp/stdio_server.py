@@ -10,7 +10,6 @@ output, and nothing at all on standard error.
 
 from __future__ import annotations
 
-import logging
 import threading
 import time
 from collections.abc import Callable
@@ -213,6 +212,5 @@ def _failure(code: str, text: str) -> Json:
 
 def serve(ask: Ask, *, read_only: bool, any_user: bool = False) -> None:
     """Serve one host until it closes standard input; calls that still run are then abandoned."""
-    logging.disable()  # the log lines of libraries can contain memory text
     server = Server(ask, read_only=read_only, any_user=any_user)
     StdioTransport(server.respond).run()

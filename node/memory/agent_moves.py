@@ -49,6 +49,7 @@ from storage.rows.deletion import earlier_rows, scopes, tombstones, user_scopes
 from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.memory import (
     corrections,
+    duplicates,
     former_ids,
     history,
     memories,
@@ -266,7 +267,7 @@ async def _replace(tx: Tx, old: Memory, new: Memory) -> bool:
     if old.content != new.content and await tombstones.under_hold(tx, [old.id]):
         raise Conflict(f"a different text of memory {id_text(old.id)} is under a hold on this node")
     is_original = all(getattr(old, name) == getattr(new, name) for name in FIXED)
-    if is_original and (new.deleted_at or not await memories.find_duplicate(tx, new)):
+    if is_original and (new.deleted_at or not await duplicates.find_duplicate(tx, new)):
         await memories.change(tx, new)
         await memories.purge_vectors(tx, [new.id])
         return True

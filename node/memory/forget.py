@@ -38,7 +38,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
-from storage.rows.memory import corrections, history, imported, memories, memory_lists
+from storage.rows.memory import corrections, duplicates, history, imported, memories, memory_lists
 from storage.rows.mesh import repair
 from storage.rows.privacy import restrictions
 from storage.users import EVERYONE
@@ -505,7 +505,7 @@ async def _check_recoverable(tx: Tx, context: WriteContext, row: Memory) -> None
         raise StateConflict("retention_expired", f"Recover window expired ({window.days} days)")
     if is_expired:
         raise StateConflict("expired", "the memory has expired")
-    equal = await memories.find_duplicate(tx, row)
+    equal = await duplicates.find_duplicate(tx, row)
     if equal is not None:
         raise StateConflict("duplicate", "the same text was stored again", equal.id)
     if row.source_type == ITEM and await memories.hidden_by(tx, [row.id], Cause.NEWER_ITEM):

@@ -60,7 +60,7 @@ from storage.model import (
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
 from storage.rows.maintenance import memory_jobs
-from storage.rows.memory import history, imported, memories, memory_lists, new_memories
+from storage.rows.memory import duplicates, history, imported, memories, memory_lists, new_memories
 from storage.rows.memory.imported import SourceKey
 from storage.sections import is_past, may_have_past, text_of
 from storage.users import UserId
@@ -111,6 +111,9 @@ class Changes:
     @property
     def hides(self) -> bool:
         return self.visibility not in (None, Visibility.GLOBAL)
+
+
+_NO_CHANGES: Final = Changes()
 
 
 class VersionConflict(Conflict):
@@ -291,13 +294,21 @@ async def merge(
             await new_memories.set_source_digest(tx, found.id, draft.stored_digest)
         return [changed]
 
-    planned = changes_from(context, found, draft, last_digest)
-    if digest in (None, last_digest) and planned == Changes():
+    if not would_change(context, found, draft, last_digest):
         return RememberResult(found, deduped=True)
     done = await commit_changes(context, found.agent_id, found.user_id, actor, work, keep)
     old, new = (rows[0], done[0].memory) if done else (found, found)
     merged = tuple(name for name in RECORDED if getattr(old, name) != getattr(new, name))
     return RememberResult(new, deduped=True, merged=merged)
+
+
+def would_change(
+    context: IndexContext, old: Memory, draft: PreparedDraft, last_digest: bytes | None
+) -> bool:
+    """Whether `merge` has anything to write."""
+    if draft.source_digest not in (None, last_digest):
+        return True
+    return changes_from(context, old, draft, last_digest) != _NO_CHANGES
 
 
 async def rename_sources(context: WriteContext, found: Sequence[Earlier]) -> None:
@@ -370,14 +381,23 @@ def changes_from(
     expires_at = given.expires_at if given.ttl is None else context.now() + given.ttl
     if given.source_type == ITEM:
         return _replacement(old, draft, expires_at, context.now())
+    has_source = digest is not None
+    moves = Changes(
+        sequence=_newer(old.sequence, given.sequence, has_source),
+        position=_newer(old.position, given.position, has_source),
+        created_at=_newer(old.created_at, given.created_at, has_source and not given.exported),
+        held_from=None if given.exported else _newer(old.held_from, given.held_from, has_source),
+    )
+    if has_source and digest == last_digest and given.previous_source_ids and given.ttl is None:
+        return moves  # its file has changed none of the other fields
     is_longer = old.expires_at is not None and (expires_at is None or expires_at > old.expires_at)
     tags = tuple(dict.fromkeys((*old.tags, *given.tags)))
-    has_source = digest is not None
     is_other_text = (
         text.given != old.content if has_source else text.content_hash != old.content_hash
     )
     metadata = given.metadata if has_source else merged_metadata(old.metadata, given.metadata)
-    changes = Changes(
+    changes = replace(
+        moves,
         content=text.given if is_other_text else None,
         type=given.type if old.type == DEFAULT_TYPE != given.type else None,
         tags=tags if tags != old.tags else None,
@@ -385,10 +405,6 @@ def changes_from(
         pinned=True if given.pinned and not old.pinned else None,
         expires_at=(expires_at or NEVER) if is_longer else None,
         metadata=metadata if metadata != old.metadata else None,
-        sequence=_newer(old.sequence, given.sequence, has_source),
-        position=_newer(old.position, given.position, has_source),
-        created_at=_newer(old.created_at, given.created_at, has_source and not given.exported),
-        held_from=None if given.exported else _newer(old.held_from, given.held_from, has_source),
     )
     if digest is None:
         return changes
@@ -594,7 +610,7 @@ async def change_row(
     await context.usages.change(tx, context.settings.quotas, old, new)
     await _record_history(tx, old, new, now, actor)
     if text is not None and new.source_type != ITEM:
-        await memory_jobs.requeue(tx, old.id, itself=True)
+        await memory_jobs.requeue(tx, [old.id], itself=True)
         if old.superseded_by is not None and _says_something_new(old, new):
             await release(tx, context, old)
             await memories.supersede(tx, {old.id: None}, now, actor, old.hlc)
@@ -649,7 +665,7 @@ async def _expire_duplicate(
     tx: Tx, context: WriteContext, new: Memory, now: datetime, actor: str
 ) -> None:
     """Soft-delete an expired memory with the new text. Raises StateConflict for a live one."""
-    equal = await memories.find_duplicate(tx, new)
+    equal = await duplicates.find_duplicate(tx, new)
     if equal is None:
         return
     if equal.expires_at is None or equal.expires_at > now:

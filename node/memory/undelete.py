@@ -12,7 +12,7 @@ from storage.memory_changes import Cause
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.deletion import tombstones
-from storage.rows.memory import history, imported, memories
+from storage.rows.memory import duplicates, history, imported, memories
 from storage.rows.mesh import withdrawals
 from storage.rows.privacy import restrictions
 
@@ -32,7 +32,7 @@ async def undelete_row(
         return False
     if await tombstones.existing(tx, [row.id]):  # erased; a legal hold or a delay left the row
         return False
-    if await memories.find_duplicate(tx, row) is not None:
+    if await duplicates.find_duplicate(tx, row) is not None:
         return False
     vector = await memories.vector_if_any(tx, row.id, context.embedder.model_id)
     await history.record(tx, row, "recovered", now=now, changed_by=actor, reason=reason)

@@ -44,7 +44,7 @@ from node.memory.imports.earlier_imports import Earlier
 from node.memory.imports.exported_memory import ExportedMemory, find_copies
 from node.memory.imports.local_times import LocalTime
 from node.memory.imports.placements import Placement, end_copies, place
-from node.memory.imports.unchanged import unchanged_sections
+from node.memory.imports.unchanged import unchanged_lines
 from node.memory.modify import rename_sources
 from node.memory.operations.exports import FORMAT, NO_MEMORY
 from node.memory.operations.writes import (
@@ -481,7 +481,7 @@ async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
     await rename_sources(context, [one for one in plan.earlier.values() if not one.changes_user])
     await _place_each(context, drafts, _set_aside(plan))
     await end_copies(context, [*plan.drafts.values()])
-    known = await unchanged_sections(context, plan.drafts, plan.in_place)
+    known = await unchanged_lines(context, plan.drafts, plan.in_place)
     outcomes = await plan.outcomes(partial(imported_lines.store_memories, context), known)
     await _place_each(context, drafts, _corrected_ends(context, plan, outcomes))
     if successors := _successors(plan, outcomes):
@@ -569,7 +569,7 @@ async def _check(call: Call, usages: Usages, drafts: list[Draft]) -> list[Outcom
     for at, placement in _set_aside(plan).items():  # the draft will not find its memory
         plan.drafts[at] = replace(plan.drafts[at], source_id=placement.source_id)
     context = call.services.writing
-    known = await unchanged_sections(context, plan.drafts, plan.in_place)
+    known = await unchanged_lines(context, plan.drafts, plan.in_place)
     outcomes = await plan.outcomes(partial(check_drafts, context, usages=usages), known)
     await _count_from_now(call, drafts, outcomes, is_dry_run=True)
     return outcomes
@@ -827,12 +827,13 @@ def _draft(call: Call, line: ImportLine) -> Draft:
     user_id = line.to_user or line.user_id
     general = line.general or line.id is not None  # an export says whose each memory is
     target = replace(line, agent_id=agent_id, project=project, user_id=user_id, general=general)
-    draft = replace(make_draft(call, target), held_from=line.held_from)
+    draft = make_draft(call, target)
     if line.id is None:
         if line.superseded_by is not None and line.superseded_at is None:
             raise InvalidInput("superseded_by needs superseded_at")
         return replace(
             draft,
+            held_from=line.held_from,
             # The clock of the machine with the files may be ahead.
             worded_at=line.worded_at and min(line.worded_at, call.services.index.now()),
             keeps_past=line.keeps_past,
@@ -847,6 +848,7 @@ def _draft(call: Call, line: ImportLine) -> Draft:
     # An export is a copy of what was stored, and stays one.
     return replace(
         draft,
+        held_from=line.held_from,
         idempotency_key=None,
         exported=_exported(line),
         scrub=bool(line.scrub),

@@ -20,7 +20,7 @@ from storage.model import AgentProfile, Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows.maintenance import memory_jobs
 from storage.rows.maintenance.memory_jobs import DecisionRow
-from storage.rows.memory import memories, memory_lists
+from storage.rows.memory import duplicates, memories, memory_lists
 
 
 class DecisionWithMemories(msgspec.Struct, frozen=True):
@@ -90,7 +90,7 @@ async def restore(tx: Tx, context: WriteContext, old: Memory, actor: str) -> Non
 
     Raises StateConflict if its text was stored again meanwhile.
     """
-    equal = await memories.find_duplicate(tx, replace(old, superseded_by=None))
+    equal = await duplicates.find_duplicate(tx, replace(old, superseded_by=None))
     if equal is not None:
         raise StateConflict("duplicate", "the same text was stored again", equal.id)
     await release(tx, context, old)

@@ -30,7 +30,7 @@ from storage.model import (
     to_ms,
 )
 from storage.postgres.pool import Tx
-from storage.rows.memory import corrections, former_ids, memories
+from storage.rows.memory import corrections, duplicates, former_ids, memories
 from storage.rows.memory.corrections import Mark
 
 MAX_INHERITED: Final = 64
@@ -53,7 +53,7 @@ async def lock_replaced(
     if new.user_id is not None:
         ids = tuple(await former_ids.present_ids(tx, ids, new.user_id))
     rows = {row.id: row for row in await memories.lock_live(tx, ids)}
-    equal = await memories.find_duplicate(tx, new, mergeable=True)
+    equal = await duplicates.find_duplicate(tx, new, mergeable=True)
     # Nobody can mend a note from a queue, so it replaces what it still can.
     has_waited = draft.captured_at is not None and not draft.abandons
     found: list[Predecessor] = []

@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 import logging
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from functools import cached_property
 from hashlib import sha256
 from typing import Any, Final
 
@@ -162,11 +163,11 @@ class Draft:
         return self.agent_id, self.project_id, self.user_id
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class PreparedDraft:
     """A valid draft with its normal form and its unit vector, float32 of shape (dim,).
 
-    A key-value item without indexed fields has no vector.
+    A key-value item without indexed fields has no vector, nor has a draft that is stored already.
     """
 
     draft: Draft
@@ -174,6 +175,11 @@ class PreparedDraft:
     vector: NDArray[np.float32] | None
     terms: TextTerms | None = None
     """The terms of a long text, kept until its row and its postings are written."""
+
+    @property
+    def lacks_vector(self) -> bool:
+        """Whether it must be embedded before its text can be written."""
+        return self.vector is None and bool(self.content.storage)
 
     @property
     def scope(self) -> ScopeKey:
@@ -211,7 +217,7 @@ class PreparedDraft:
         fields += sorted(each.hex() for each in draft.replaces)
         return sha256(json.dumps(fields).encode()).digest()
 
-    @property
+    @cached_property
     def source_digest(self) -> bytes | None:
         """8 bytes of SHA-256 for each of SOURCE_FIELDS, and of FILE_FIELDS if it is from a file.
 
@@ -260,31 +266,53 @@ async def prepare(
     All texts without a vector are embedded in one call. A text that the model refuses is an error
     of its draft, or gets the vector of `stand_in`; other errors of the embedder are raised.
     """
+    valid, refused = await validate(context, drafts)
+    embedded, errors = await embed(context, valid, stand_in)
+    return embedded, dict(sorted((refused | errors).items()))
+
+
+async def validate(
+    context: WriteContext, drafts: Sequence[Draft]
+) -> tuple[dict[int, PreparedDraft], dict[int, InvalidInput]]:
+    """The first half of `prepare`: only the vectors that clients have given are there."""
     if len(drafts) > INLINE_DRAFTS or sum(len(one.content) for one in drafts) > INLINE_CHARACTERS:
         found = await trio.to_thread.run_sync(check_all, context, drafts)
     else:
         found = check_all(context, drafts)
     checked, contents, vectors, refused = found
     refused |= await pop_suppressed(context, contents)
-    texts = {at: one.storage for at, one in contents.items() if at not in vectors and one.storage}
-    if texts:
+    return {
+        position: PreparedDraft(checked[position], content, vectors.get(position))
+        for position, content in contents.items()
+    }, refused
+
+
+async def embed(
+    context: WriteContext, drafts: Mapping[int, PreparedDraft], stand_in: str | None = None
+) -> tuple[dict[int, PreparedDraft], dict[int, InvalidInput]]:
+    """The second half of `prepare`."""
+    vectors = {at: one.vector for at, one in drafts.items() if one.vector is not None}
+    errors: dict[int, InvalidInput] = {}
+    if texts := {at: one.content.storage for at, one in drafts.items() if one.lacks_vector}:
         made, errors = await embed_each(context.embedder, texts)
         if errors and stand_in is not None:
             log.warning("a text is stored with a neutral vector: %s", errors[min(errors)])
             neutral, errors = await embed_each(context.embedder, dict.fromkeys(errors, stand_in))
             made |= neutral
         vectors |= made
-        refused = dict(sorted((refused | errors).items()))
-        contents = {at: one for at, one in contents.items() if at not in errors}
     if vectors:
         vectors = dict(zip(vectors, as_stored(np.array(list(vectors.values()))), strict=True))
     terms: TextTerms | None = None
-    if len(drafts) == 1 and len(drafts[0].content) > INLINE_CHARACTERS and contents:
-        terms = await trio.to_thread.run_sync(long_text_terms, contents[0].storage)
+    if len(drafts) == 1 and not errors:
+        (only,) = drafts.values()
+        if len(only.draft.content) > INLINE_CHARACTERS:
+            text = only.content.storage
+            terms = only.terms or await trio.to_thread.run_sync(long_text_terms, text)
     return {
-        position: PreparedDraft(checked[position], content, vectors.get(position), terms)
-        for position, content in contents.items()
-    }, refused
+        at: PreparedDraft(one.draft, one.content, vectors.get(at), terms)
+        for at, one in drafts.items()
+        if at not in errors
+    }, errors
 
 
 async def pop_suppressed(

@@ -17,24 +17,24 @@ from hashlib import sha256
 from typing import Any
 
 import msgspec
-import numpy as np
 import trio
 
 from node.memory.context import WriteContext
-from node.memory.modify import RECORDED, MetadataConflict, changes_from, merge
+from node.memory.modify import RECORDED, MetadataConflict, changes_from, merge, would_change
 from node.memory.writing.drafts import (
     DEFAULT_TYPE,
     INLINE_CHARACTERS,
     Draft,
     PreparedDraft,
-    check_all,
+    embed,
     normal_content,
-    pop_suppressed,
     prepare,
+    validate,
 )
 from node.memory.writing.quotas import Usages
 from node.memory.writing.writer import (
     MAX_CONFLICTS,
+    NeedsVectors,
     Outcome,
     RememberResult,
     check_batch,
@@ -49,7 +49,8 @@ from storage.errors import InvalidInput, LateWrite, MnemeshError
 from storage.group_commit import CommitItem, GroupCommit
 from storage.metadata import have_conflict, includes, metadata_object, metadata_text
 from storage.model import ID_BYTES, Memory, MemoryId, id_text
-from storage.rows.memory import memories, new_memories
+from storage.rows.memory import duplicates, memories, new_memories
+from storage.rows.memory.duplicates import GivenText
 from storage.rows.memory.new_memories import CHUNK
 from storage.text.terms import has_unspaced
 
@@ -173,12 +174,7 @@ async def check_drafts(
     `merged` are the fields that the draft would change in a memory that it equals. `usages` counts
     for the quotas.
     """
-    checked, contents, _, refused = await trio.to_thread.run_sync(check_all, context, drafts)
-    refused |= await pop_suppressed(context, contents)  # texts blocked after an erasure
-    prepared = {
-        position: PreparedDraft(checked[position], content, np.empty(0, np.float32))
-        for position, content in contents.items()
-    }
+    prepared, refused = await validate(context, drafts)
     outcomes: dict[int, Outcome] = {**refused}
     if prepared:
         found = await check_batch(context, list(prepared.values()), usages)
@@ -202,13 +198,49 @@ async def remember_batch(context: WriteContext, drafts: Sequence[Draft]) -> list
     if not 1 <= len(drafts) <= MAX_BATCH:
         raise InvalidInput(f"a batch must have 1 to {MAX_BATCH} memories")
     async with long_text_lock(context, drafts):
-        prepared, refused = await prepare(context, drafts)
-        outcomes: dict[int, Outcome] = {**refused}
-        if prepared:
-            written = await write_batch(context, list(prepared.values()))
-            outcomes |= zip(prepared, written, strict=True)
-            outcomes |= await merge_equal(context, prepared, outcomes)
+        outcomes = await _write_and_merge(context, drafts, whole=False)
     return [outcomes[position] for position in range(len(drafts))]
+
+
+async def _write_and_merge(
+    context: WriteContext, drafts: Sequence[Draft], *, whole: bool
+) -> dict[int, Outcome]:
+    """`write_batch` and `merge_equal`. Texts that are stored already are not embedded."""
+    prepared, refused = await validate(context, drafts)
+    stored = await _probably_stored(context, prepared)
+    new = [at for at in prepared if at not in stored]
+    while True:
+        embedded, errors = await embed(context, {at: prepared[at] for at in new})
+        refused |= errors
+        if whole and refused:
+            raise refused[min(refused)]
+        prepared = {at: embedded.get(at, one) for at, one in prepared.items() if at not in errors}
+        if not prepared:
+            return {**refused}
+        try:
+            written = await write_batch(context, [*prepared.values()], whole=whole)
+            break
+        except NeedsVectors as error:
+            new = [at for number, at in enumerate(prepared) if number in error.positions]
+    outcomes: dict[int, Outcome] = {**refused, **dict(zip(prepared, written, strict=True))}
+    return outcomes | await merge_equal(context, prepared, outcomes)
+
+
+async def _probably_stored(context: WriteContext, drafts: Mapping[int, PreparedDraft]) -> set[int]:
+    """The positions of the drafts that are unlikely to need a vector."""
+    texts = {
+        at: GivenText(
+            draft.agent_id, draft.user_id, draft.source_id, each.content.content_hash, _time(draft)
+        )
+        for at, each in drafts.items()
+        if each.lacks_vector and (draft := each.draft)
+    }
+    return await context.db.read(duplicates.stored_texts, texts) if texts else set()
+
+
+def _time(draft: Draft) -> datetime | None:
+    """The time by which a draft differs from other memories with its text."""
+    return draft.created_at if draft.exported is None or draft.exported.dated else None
 
 
 class Chunked(msgspec.Struct, frozen=True):
@@ -312,11 +344,8 @@ async def _remember_whole(
     context: WriteContext, drafts: Sequence[Draft]
 ) -> tuple[RememberResult, ...]:
     """Store up to 500 memories, all or none. Raises the error of the first refused draft."""
-    prepared, refused = await prepare(context, drafts)
-    if refused:
-        raise refused[min(refused)]
-    written = await write_batch(context, list(prepared.values()), whole=True)
-    return await merged_results(context, prepared, written)
+    outcomes = await _write_and_merge(context, drafts, whole=True)
+    return _results_or_error(outcomes)
 
 
 async def merged_results(
@@ -325,6 +354,10 @@ async def merged_results(
     """The results of a whole batch after `merge_equal`. Raises the first error."""
     outcomes = dict(enumerate(published))
     outcomes |= await merge_equal(context, prepared, outcomes)
+    return _results_or_error(outcomes)
+
+
+def _results_or_error(outcomes: Mapping[int, Outcome]) -> tuple[RememberResult, ...]:
     results: list[RememberResult] = []
     for outcome in outcomes.values():
         if isinstance(outcome, MnemeshError):
@@ -467,12 +500,22 @@ async def merge_equal(
     keep: Collection[bytes] = (),
 ) -> dict[int, Outcome]:
     """`merge` each deduplicated draft into its stored memory; returns the new outcomes."""
-    merged: dict[int, Outcome] = {}
     equal, source_digests = await _to_merge(context, drafts, results)
-    for position, memory in equal.items():
+    changing = {
+        position: drafts[position]
+        for position, memory in equal.items()
+        if would_change(context, memory, drafts[position], source_digests.get(memory.id))
+    }
+    try:
+        embedded, errors = await embed(context, changing)
+    except MnemeshError as error:  # the other drafts are stored by now
+        return dict.fromkeys(changing, error)
+    merged: dict[int, Outcome] = {**errors}
+    for position, draft in embedded.items():
+        memory = equal[position]
         try:
             merged[position] = await _merge_or_store(
-                context, memory, drafts[position], source_digests.get(memory.id), keep
+                context, memory, draft, source_digests.get(memory.id), keep
             )
         except MnemeshError as error:
             merged[position] = error

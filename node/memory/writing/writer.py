@@ -6,7 +6,7 @@ and conflicts fall back to a multi-statement transaction. A batch always uses th
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -21,7 +21,12 @@ from gossip.hooks import Announced
 from node.index.context import IndexContext
 from node.index.correction_index import NO_ROLE, Predecessor
 from node.memory.context import WriteContext
-from node.memory.imports.exported_memory import ExportedMemory, find_copies, link_to_originals
+from node.memory.imports.exported_memory import (
+    ExportedMemory,
+    Owner,
+    find_copies,
+    link_to_originals,
+)
 from node.memory.settings import Quotas
 from node.memory.soft_delete import expire_rows
 from node.memory.superseding import marks
@@ -47,8 +52,9 @@ from storage.rows.deletion.earlier_rows import EarlierRow
 from storage.rows.deletion.scopes import Epochs, ExpectedEpoch, OpenEpochs, ScopeKey
 from storage.rows.deletion.user_scopes import UserRestricted
 from storage.rows.maintenance import memory_jobs
-from storage.rows.memory import memories, new_memories
+from storage.rows.memory import duplicates, memories, new_memories
 from storage.rows.memory.corrections import Mark
+from storage.rows.memory.duplicates import Repeats
 from storage.rows.memory.new_memories import NewMemory
 
 MAX_CONFLICTS = 4
@@ -72,6 +78,13 @@ class KeyReused(Conflict):
     """The idempotency key belongs to another request."""
 
     code = "key_reused"
+
+
+class NeedsVectors(Exception):
+    """Drafts that were taken for duplicates, and so were not embedded, are new after all."""
+
+    def __init__(self, positions: Collection[int]) -> None:
+        self.positions = positions
 
 
 Outcome: TypeAlias = RememberResult | MnemeshError
@@ -127,7 +140,8 @@ async def write_batch(
 ) -> list[Outcome]:
     """Store drafts in one transaction; the outcome of a rejected draft is its error.
 
-    With `whole` the batch is atomic: the first error is raised and nothing is stored.
+    With `whole` the batch is atomic: the first error is raised and nothing is stored. Raises
+    NeedsVectors, with nothing stored either.
     """
     context.db.check_space()
     return await context.publisher.commit(_transaction, context, batch, whole=whole)
@@ -212,12 +226,11 @@ async def store_batch(
     outcomes, admitted, replaced = await _admit(tx, context, batch, context.usages, now)
     new = _with_announcements(context, batch, admitted, now)
     ordered = [position for position in _lock_order(batch) if position in new]
-    added = await new_memories.insert(
-        tx,
-        context.embedder.model_id,
-        [new[position] for position in ordered],
-        is_importing=context.residency.is_importing,
-    )
+    added: set[MemoryId] = set()
+    if embedded := [new[position] for position in ordered if not batch[position].lacks_vector]:
+        is_importing = context.residency.is_importing
+        model = context.embedder.model_id
+        added = await new_memories.insert(tx, model, embedded, is_importing=is_importing)
     # Source state: a hash and the visibility from the last import, by which edits are detected.
     await new_memories.set_source_states(
         tx,
@@ -235,13 +248,12 @@ async def store_batch(
     ]
     if copies:
         await link_to_originals(tx, copies)
+    conflicts = {at: new[at] for at in ordered if new[at].memory.id not in added}
+    outcomes |= await _resolve_conflicts(tx, context, batch, conflicts, now)
     announced: dict[int, Announced] = {}
     for position in ordered:
         made = new[position]
-        outcome: Outcome = RememberResult(made.memory, deduped=False)
-        if made.memory.id not in added:
-            outcome = await _resolve_conflict(tx, context, made, now)
-        outcomes[position] = outcome
+        outcome = outcomes.setdefault(position, RememberResult(made.memory, deduped=False))
         each = context.deliveries.announced(made.memory, made.vector, made.diff)
         if each is not None and _is_new(outcome):
             announced[position] = each
@@ -349,7 +361,7 @@ async def _admit(
             outcomes[position] = old
             continue
         quotas = context.settings.quotas
-        if quotas != Quotas() and not await memories.find_duplicate(tx, memory, mergeable=True):
+        if quotas != Quotas() and not await duplicates.find_duplicate(tx, memory, mergeable=True):
             try:
                 await usages.add(tx, quotas, memory, 1, size_of(memory))
             except QuotaExceeded as error:
@@ -402,16 +414,22 @@ async def _check(
 ) -> list[Outcome]:
     now = context.now()
     outcomes, admitted, _ = await _admit(tx, context, batch, usages, now)
+    found = await duplicates.find_live_duplicates(tx, admitted)
+    outcomes |= await _match_duplicates(tx, batch, admitted, found, now)
     for position, memory in admitted.items():
-        equal = await memories.find_live_duplicate(tx, memory)
-        if isinstance(equal, Tombstoned):
-            outcomes[position] = equal
-        elif equal is None or (equal.expires_at is not None and equal.expires_at <= now):
-            outcomes[position] = RememberResult(memory, deduped=False)
-        else:
-            reused = await _reused_key(tx, memory, batch[position].request_digest, equal)
-            outcomes[position] = reused or RememberResult(equal, deduped=True)
+        outcomes.setdefault(position, RememberResult(memory, deduped=False))
     return [outcomes[position] for position in range(len(batch))]
+
+
+async def writable_owners(tx: Tx, context: WriteContext, owners: Collection[Owner]) -> set[Owner]:
+    """Those for whom a write would not be refused: not erased, restricted or on another node."""
+    found = set()
+    for owner in owners:
+        agent_id, project_id, _ = owner
+        epochs = await _check_writable(tx, context, (agent_id, project_id))
+        if not isinstance(epochs, MnemeshError) and await _check_user(tx, *owner) is None:
+            found.add(owner)
+    return found
 
 
 def _lock_order(batch: Sequence[PreparedDraft]) -> list[int]:
@@ -482,41 +500,101 @@ async def _check_user(
     return None
 
 
-async def _resolve_conflict(
-    tx: Tx, context: WriteContext, new: NewMemory, now: datetime
-) -> Outcome:
-    """Increment `seen_count` of a live duplicate, or soft-delete an expired one and insert.
+async def _resolve_conflicts(
+    tx: Tx,
+    context: WriteContext,
+    batch: Sequence[PreparedDraft],
+    new: Mapping[int, NewMemory],
+    now: datetime,
+) -> dict[int, Outcome]:
+    """The outcomes, by position, of the memories that were not inserted. Raises NeedsVectors."""
+    rows = {at: made.memory for at, made in new.items()}
+    found = await duplicates.find_live_duplicates(tx, rows)
+    outcomes = await _match_duplicates(tx, batch, rows, found, now)
+    outcomes |= await _count_repeats(tx, rows, outcomes, now)
+    others = [at for at in new if at not in outcomes]
+    if unembedded := [at for at in others if batch[at].lacks_vector]:
+        raise NeedsVectors(unembedded)
+    for at in others:  # one after another, since each may be the duplicate of the next
+        outcomes[at] = await _resolve_conflict(tx, context, batch[at], new[at], now)
+    return outcomes
 
-    Returns KeyReused if the idempotency key belongs to another request, and Tombstoned if the
-    duplicate was erased.
-    """
-    memory = new.memory
+
+async def _resolve_conflict(
+    tx: Tx, context: WriteContext, draft: PreparedDraft, new: NewMemory, now: datetime
+) -> Outcome:
+    """Insert a memory whose duplicate has expired or gone, or has other metadata."""
+    rows = {0: new.memory}
     for _ in range(MAX_CONFLICTS):
-        equal = await memories.find_live_duplicate(tx, memory)
-        if isinstance(equal, Tombstoned):
-            return equal
-        if equal is not None and (equal.expires_at is None or equal.expires_at > now):
-            if reused := await _reused_key(tx, memory, new.request_digest, equal):
-                return reused
-            is_restated = _is_restatement(memory, equal, now)
-            is_repeat = memory.content_hash == equal.content_hash and not _is_retry(memory, equal)
-            repeated_by = memory.updated_by if is_repeat else None
-            await memories.count_seen_again(
-                tx, equal.id, now, is_restated=is_restated, repeated_by=repeated_by
-            )
-            if is_restated:
-                equal = replace(equal, restated_at=now)
-                await memory_jobs.requeue(tx, equal.id, itself=False)
-            return RememberResult(replace(equal, seen_count=equal.seen_count + 1), deduped=True)
-        if equal is not None:
-            await expire_rows(
-                tx, context.node, context.derivations, [equal], actor=memory.updated_by
-            )
+        found = await duplicates.find_live_duplicates(tx, rows)
+        if matched := await _match_duplicates(tx, [draft], rows, found, now):
+            return (matched | await _count_repeats(tx, rows, matched, now))[0]
+        if isinstance(expired := found.get(0), Memory):
+            actor = new.memory.updated_by
+            await expire_rows(tx, context.node, context.derivations, [expired], actor=actor)
         if await new_memories.insert(tx, context.embedder.model_id, [new], as_variants=True):
-            return RememberResult(memory, deduped=False)
-        if same := await memories.by_ids(tx, [memory.id]):  # a copy twice in one import
+            return RememberResult(new.memory, deduped=False)
+        if same := await memories.by_ids(tx, [new.memory.id]):  # a copy twice in one import
             return RememberResult(same[0], deduped=True)
     return SaveFailed()
+
+
+async def _match_duplicates(
+    tx: Tx,
+    batch: Sequence[PreparedDraft],
+    new: Mapping[int, Memory],
+    found: Mapping[int, Memory | Tombstoned],
+    now: datetime,
+) -> dict[int, Outcome]:
+    """The outcomes that the `found` duplicates give; one that has expired gives none.
+
+    An outcome is KeyReused if another request has stored the duplicate under the same idempotency
+    key. That compares request digests, or content hashes if no digest was stored.
+    """
+    outcomes: dict[int, Outcome] = {}
+    retried: dict[int, Memory] = {}
+    for at, equal in found.items():
+        if isinstance(equal, Tombstoned):
+            outcomes[at] = equal
+        elif equal.expires_at is None or equal.expires_at > now:
+            outcomes[at] = RememberResult(equal, deduped=True)
+            if _is_retry(new[at], equal):
+                retried[at] = equal
+    ids = [equal.id for equal in retried.values()]
+    digests = await new_memories.request_digests(tx, ids) if ids else {}
+    for at, equal in retried.items():
+        stored = digests[equal.id]
+        has_same_text = equal.content_hash == new[at].content_hash
+        if not (has_same_text if stored is None else stored == batch[at].request_digest):
+            message = f"idempotency_key belongs to the memory {id_text(equal.id)}"
+            outcomes[at] = KeyReused(message, equal.id)
+    return outcomes
+
+
+async def _count_repeats(
+    tx: Tx, new: Mapping[int, Memory], matched: Mapping[int, Outcome], now: datetime
+) -> dict[int, Outcome]:
+    """Raise `seen_count` of the duplicates among `matched`; returns their new results."""
+    repeats: dict[MemoryId, Repeats] = {}
+    counted: dict[int, Outcome] = {}
+    for at, memory in new.items():
+        if not isinstance(outcome := matched.get(at), RememberResult):
+            continue
+        equal = outcome.memory
+        before = repeats.get(equal.id, Repeats())
+        is_restated = before.is_restated or _is_restatement(memory, equal, now)
+        is_repeat = memory.content_hash == equal.content_hash and not _is_retry(memory, equal)
+        repeated_by = before.repeated_by or (memory.updated_by if is_repeat else None)
+        repeats[equal.id] = Repeats(before.times + 1, is_restated, repeated_by)
+        seen_count = equal.seen_count + before.times + 1
+        restated_at = now if is_restated else equal.restated_at
+        row = replace(equal, seen_count=seen_count, restated_at=restated_at)
+        counted[at] = RememberResult(row, deduped=True)
+    if repeats:
+        await duplicates.count_repeats(tx, repeats, now)
+    if restated := [memory_id for memory_id, each in repeats.items() if each.is_restated]:
+        await memory_jobs.requeue(tx, restated, itself=False)
+    return counted
 
 
 def _is_retry(new: Memory, equal: Memory) -> bool:
@@ -527,21 +605,6 @@ def _is_restatement(new: Memory, equal: Memory, now: datetime) -> bool:
     """Whether a duplicate says that its text is true now, unlike a retry or a repeated import."""
     is_retry = _is_retry(new, equal)
     return not (is_retry or new.dated or new.source_id) and new.created_at == now > equal.stated_at
-
-
-async def _reused_key(
-    tx: Tx, memory: Memory, digest: bytes | None, equal: Memory
-) -> KeyReused | None:
-    """KeyReused if `equal` was stored with the same idempotency key by a different request.
-
-    Compares request digests, or content hashes if no digest was stored.
-    """
-    if memory.idempotency_key is None or equal.idempotency_key != memory.idempotency_key:
-        return None
-    stored = await new_memories.request_digest(tx, equal.id)
-    if stored == digest or (stored is None and equal.content_hash == memory.content_hash):
-        return None
-    return KeyReused(f"idempotency_key belongs to the memory {id_text(equal.id)}", equal.id)
 
 
 def _with_announcements(

@@ -59,9 +59,9 @@ async def enqueue(tx: Tx, since: datetime, agents: Sequence[AgentId], limit: int
     return [row["created_at"] for row in rows]
 
 
-async def requeue(tx: Tx, memory_id: MemoryId, *, itself: bool) -> None:
-    """Judge again what awaits review about a changed memory, and with `itself` the memory."""
-    await tx.execute(SQL.requeue, id=memory_id, itself=itself)
+async def requeue(tx: Tx, ids: Sequence[MemoryId], *, itself: bool) -> None:
+    """Judge again what awaits review about changed memories, and with `itself` those too."""
+    await tx.execute(SQL.requeue, ids=list(ids), itself=itself)
 
 
 async def enqueue_one(tx: Tx, memory: Memory) -> None:

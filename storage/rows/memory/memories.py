@@ -15,7 +15,6 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.errors import Tombstoned
 from storage.filters import NO_FILTERS, Filters, arguments
 from storage.memory_changes import Cause
 from storage.model import (
@@ -31,7 +30,6 @@ from storage.model import (
     ScopeKind,
     Viewer,
     Visibility,
-    id_text,
 )
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
@@ -41,8 +39,6 @@ from storage.users import UserId
 
 SQL = load("memories")
 LOAD_ORDER_PAGE = 20_000
-MERGE_CANDIDATES: Final = 100
-"""Memories with the same text whose metadata a new one is compared with, besides an equal one."""
 MAX_COUNTED: Final = 5_000
 
 
@@ -243,51 +239,6 @@ async def replace_vectors(
     await insert_vector(tx, memory, model, vector, cluster_id)
 
 
-async def find_duplicate(tx: Tx, memory: Memory, *, mergeable: bool = False) -> Memory | None:
-    """The other memory that conflicts with `memory` in a unique index, locked; erased ones too.
-
-    With `mergeable`, also one with the same text and other metadata that does not conflict.
-    """
-    row = await _duplicate_row(tx, memory, mergeable=mergeable)
-    return from_row(row) if row else None
-
-
-async def find_live_duplicate(tx: Tx, memory: Memory) -> Memory | Tombstoned | None:
-    """The memory to merge a new one into, or the error for an erased one whose row still exists."""
-    row = await _duplicate_row(tx, memory, mergeable=True)
-    if row and row["is_erased"]:
-        return Tombstoned("an identical memory was erased")
-    return from_row(row) if row else None
-
-
-async def _duplicate_row(tx: Tx, memory: Memory, *, mergeable: bool) -> Record | None:
-    identity = {
-        "id": memory.id,
-        "user_id": memory.user_id,
-        "agent_id": memory.agent_id,
-        "project_id": memory.project_id,
-        "scope_label": memory.scope_label,
-        "source_type": memory.source_type,
-        "hash_version": memory.hash_version,
-        "content_hash": memory.content_hash,
-        "visibility": memory.visibility.value,
-        "who": memory.who,
-        "metadata": memory.metadata,
-        "dated": memory.dated,
-        "created_at": memory.created_at,
-        "is_superseded": memory.superseded_by is not None,
-    }
-    row = await tx.fetchrow(
-        SQL.find_duplicate,
-        source_id=memory.source_id,
-        idempotency_key=memory.idempotency_key,
-        **identity,
-    )
-    if row is None and mergeable and memory.source_id is None:
-        return await tx.fetchrow(SQL.find_mergeable, most=MERGE_CANDIDATES, **identity)
-    return row
-
-
 async def by_source(
     tx: Tx,
     agent_id: AgentId,
@@ -308,25 +259,6 @@ async def by_source(
         source_id=source_id,
     )
     return from_row(row) if row else None
-
-
-async def count_seen_again(
-    tx: Tx, memory_id: MemoryId, now: datetime, *, is_restated: bool, repeated_by: str | None
-) -> None:
-    """Increment the count of how often a locked memory was stored.
-
-    The first repeat with a `repeated_by` becomes an event in its history.
-    """
-    await tx.execute(
-        SQL.increment_seen,
-        id=memory_id,
-        id_text=id_text(memory_id),
-        now=now,
-        restated_at=now if is_restated else None,
-        repeated_by=repeated_by,
-    )
-    if is_restated:
-        tx.changes.marked.add(memory_id)
 
 
 async def by_ids(tx: Tx, ids: Sequence[MemoryId], *, lock: bool = False) -> list[Memory]:

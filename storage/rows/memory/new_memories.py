@@ -205,10 +205,10 @@ def part_id(group: str, number: int) -> str:
     return f"{group}:{number:04}"
 
 
-async def request_digest(tx: Tx, memory_id: MemoryId) -> bytes | None:
-    """The digest of the request that stored a memory, if it had an idempotency key."""
-    value = await tx.fetchval(SQL.request_digest, id=memory_id)
-    return None if value is None else bytes(value)
+async def request_digests(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, bytes | None]:
+    """The digest of the request that stored each memory, if it had an idempotency key."""
+    rows = await tx.fetch(SQL.request_digests, ids=list(ids))
+    return {row["id"]: row["request_digest"] for row in rows}
 
 
 async def source_digests(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, bytes]:

@@ -33,58 +33,6 @@ VALUES (:memory_id::bytea, :agent_id, :project_id, :model, :vector,
 ON CONFLICT (memory_id, model) DO UPDATE
     SET vector = excluded.vector, cluster_id = excluded.cluster_id;
 
--- name: find_duplicate
--- The other live row that conflicts in a unique index, locked: by idempotency key, else by source
--- or by text and metadata. A source id matches by the visibility that its import gave, even if that was changed
--- since; an item of the key-value store matches with any visibility. An erased row
--- conflicts until it is removed, which a legal hold delays.
-SELECT m.*, NOT EXISTS (SELECT FROM live_rows l WHERE l.id = m.id) AS is_erased FROM memory_rows m
-WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
-  AND m.project_id IS NOT DISTINCT FROM :project_id
-  AND m.scope_label IS NOT DISTINCT FROM :scope_label
-  AND m.deleted_at IS NULL AND m.id <> :id
-  AND ((m.idempotency_key = :idempotency_key::text AND m.visibility <> 'archived')
-    OR (m.who IS NOT DISTINCT FROM :who AND m.source_type IS NOT DISTINCT FROM :source_type
-        AND ((m.source_id = :source_id::text AND m.source_visibility = :visibility)
-             OR (m.source_id IS NULL AND :source_id::text IS NULL AND m.kind = 'cell'
-                 AND m.visibility = :visibility
-                 AND m.hash_version = :hash_version AND m.content_hash = :content_hash
-                 AND coalesce(m.scope_label, '') = coalesce(:scope_label, '')
-                 AND (metadata_digest(m.metadata) = metadata_digest(:metadata::text::json)
-                      OR (metadata_digest(m.metadata) IS NULL AND :metadata::text IS NULL))
-                 AND m.dated = :dated AND (m.dated OR m.superseded_by IS NULL)
-                 AND CASE WHEN m.dated THEN m.created_at = :created_at
-                          ELSE m.superseded_by IS NULL AND NOT :is_superseded::boolean END)))
-    OR (m.source_id = :source_id::text AND m.source_type = 'store-item' AND :source_type::text = 'store-item'
-        AND m.content_hash IS NOT NULL))
-ORDER BY coalesce(m.idempotency_key = :idempotency_key::text, false) DESC
-LIMIT 1
-FOR UPDATE OF m;
-
--- name: find_mergeable
--- A row with the same text whose metadata does not conflict, locked: preferably one that has all of
--- the given metadata, else the oldest. Only `most` rows are compared.
-SELECT m.*, NOT EXISTS (SELECT FROM live_rows l WHERE l.id = m.id) AS is_erased FROM memory_rows m
-WHERE m.deleted_at IS NULL AND m.id = (
-    SELECT s.id FROM (
-        SELECT o.id, o.first_hlc, coalesce(o.metadata::jsonb, '{}') AS stored,
-               coalesce(:metadata::text::jsonb, '{}') AS given
-        FROM memories o
-        WHERE o.content_hash = :content_hash AND coalesce(o.scope_label, '') = coalesce(:scope_label::text, '')
-          AND user_key(o.user_id) = user_key(:user_id)
-          AND o.kind = 'cell' AND o.source_id IS NULL AND o.deleted_at IS NULL AND o.visibility <> 'archived'
-          AND (o.dated OR o.superseded_by IS NULL)
-          AND (o.agent_id, o.project_id, o.who, o.source_type, o.visibility, o.hash_version, o.dated)
-              IS NOT DISTINCT FROM (:agent_id::bytea, :project_id::bytea, :who::text, :source_type::text,
-                                    :visibility::text, :hash_version::smallint, :dated::boolean)
-          AND CASE WHEN o.dated THEN o.created_at = :created_at ELSE NOT :is_superseded::boolean END
-          AND o.id <> :id
-        LIMIT :most
-    ) s
-    WHERE s.stored || s.given = s.given || s.stored
-    ORDER BY s.stored || s.given = s.stored DESC, s.first_hlc LIMIT 1)
-FOR UPDATE OF m;
-
 -- name: by_source
 -- The undeleted row of an agent with a source id.
 SELECT m.* FROM memory_rows m
@@ -92,20 +40,6 @@ WHERE m.source_id = :source_id AND m.agent_id = :agent_id AND m.project_id IS NO
   AND m.scope_label IS NOT DISTINCT FROM :scope_label AND m.deleted_at IS NULL AND m.source_visibility = :visibility
   AND m.source_visibility <> 'archived' AND user_key(m.user_id) = user_key(:user_id)
 LIMIT 1;
-
--- name: increment_seen
--- Count a repeated store of the same memory. With `repeated_by`, note it in the history, unless an
--- earlier repeat is there. The caller has locked the row, so concurrent repeats see each other.
-WITH seen AS (
-    UPDATE memories SET seen_count = seen_count + 1, restated_at = coalesce(:restated_at::timestamptz, restated_at)
-    WHERE id = :id
-    RETURNING id, agent_id, project_id, user_id, jsonb_build_object('dedupedExistingId', :id_text::text) AS note
-)
-INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, changed_by, reason, metadata, created_at)
-SELECT s.id, s.agent_id, s.project_id, s.user_id, 'none', :repeated_by::text, 'the same text was stored again', s.note, :now
-FROM seen s
-WHERE :repeated_by::text IS NOT NULL
-  AND NOT EXISTS (SELECT FROM memory_history h WHERE h.memory_id = s.id AND h.metadata @> s.note);
 
 -- name: by_ids
 -- Rows by id, deleted ones included.

@@ -16,11 +16,12 @@ ON CONFLICT (memory_id, kind) DO NOTHING
 RETURNING created_at;
 
 -- name: requeue
--- Judge a memory again that changed, and the memories whose decision about it awaits review. A
+-- Judge memories again that changed, and the memories whose decision about one awaits review. A
 -- reviewer's verdict stands.
 UPDATE memory_jobs SET status = 'pending', attempts = 0, completed_at = NULL
 WHERE status = 'completed' AND kind = 'judge' AND payload->>'settled' IS NULL
-  AND ((memory_id = :id AND :itself::boolean) OR (target_id = :id AND (payload->>'review')::boolean));
+  AND ((memory_id = ANY (:ids::bytea[]) AND :itself::boolean)
+       OR (target_id = ANY (:ids::bytea[]) AND (payload->>'review')::boolean));
 
 -- name: enqueue_one
 -- Judge a memory, for the first time or again, unless a reviewer has decided about it.

@@ -71,9 +71,9 @@ WITH admitted AS MATERIALIZED (
 ), {store_diffs}, {save_steps}
 SELECT id FROM walking;
 
--- name: request_digest
--- The digest of the request that stored a row under its idempotency key.
-SELECT request_digest FROM memories WHERE id = :id;
+-- name: request_digests
+-- The digest of the request that stored each row under its idempotency key.
+SELECT id, request_digest FROM memories WHERE id = ANY (:ids::bytea[]);
 
 -- name: source_digests
 -- The hash of the fields from the last import of each memory, where known.

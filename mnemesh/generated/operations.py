@@ -3192,6 +3192,7 @@ class Operations:
         containing: Sequence[str] | None = None,
         past: bool | None = None,
         commits: bool | None = None,
+        deleted_with: Sequence[str] | None = None,
         after: str | None = None,
     ) -> mnemesh.types.ImportedPage:
         """List the memories with a source id of one agent and user, to compare them with the files.
@@ -3209,6 +3210,7 @@ class Operations:
                 "containing": containing,
                 "past": past,
                 "commits": commits,
+                "deleted_with": deleted_with,
                 "after": after,
             },
             is_read=False,

@@ -1,16 +1,21 @@
-"""The memories of commit messages. They also tell a later import where to continue."""
+"""The memories of commit messages. They also tell a later import where to continue.
+
+The import of a folder reads all that an import of a part of it would. So a message belongs to the
+outermost source that was imported: that takes the message over, and its parts continue after it.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from node.importing.destination import StoredText
-from node.importing.git_log import Commit
+from node.importing.destination import Destination, StoredText
+from node.importing.git_log import Commit, Repository
+from node.importing.hidden_files import is_hidden
 from node.importing.origins import Origin, label, readable, trail_of
 from node.importing.parsers.times import iso
-from node.importing.sources import ImportItem
+from node.importing.sources import MAX_PREVIOUS, ImportItem
 from storage.sections import COMMIT, key_of
 
 MAX_MESSAGE_CHARS: Final = 8_000
@@ -24,6 +29,38 @@ def stored_commits(memories: Iterable[StoredText], origin: Origin) -> dict[str, 
     """By hash, those of the memories that an import of this source has stored."""
     own = (each for each in memories if trail_of(each.source_id) == origin.trail)
     return {hash_of(each): each for each in own}
+
+
+def folders_around(path: Path, top: Path) -> list[Path]:
+    """The folders up to `top` whose imports include a path."""
+    inside = (each for each in path.parents if each.is_relative_to(top))
+    return [each for each in inside if not is_hidden(path.relative_to(each))]
+
+
+def outer_commits(
+    destination: Destination, repository: Repository, folders: Sequence[Path]
+) -> dict[str, StoredText]:
+    """By hash, the messages about this part of a repository that imports of the folders stored."""
+    if not folders:
+        return {}
+    trails = {Origin.of(each).trail for each in folders}
+    stored = destination.stored([SOURCE_ID_START], commits=True)
+    outer = {
+        hash_of(each): each
+        for each in stored
+        if each.source_type == COMMIT and trail_of(each.source_id) in trails
+    }
+    return {each.hash: outer[each.hash] for each in repository.commits_among(outer)}
+
+
+def inner_source_ids(commit: Commit, root: Path, stored: Collection[str]) -> list[str]:
+    """Those of the `stored` source ids that imports of parts of a folder gave to a commit."""
+    if not stored:
+        return []
+    changed = {path for each in commit.changes for path in (each.old_path, each.path)}
+    parts = {part for path in changed for part in (path, *path.parents) if root in part.parents}
+    trails = {Origin.of(each).trail for each in parts if not is_hidden(each.relative_to(root))}
+    return [each for each in stored if trail_of(each) in trails]
 
 
 def hash_of(message: StoredText) -> str:
@@ -41,6 +78,7 @@ def commit_item(
     folder: Path,
     private: Collection[Path],
     extras: Mapping[str, Any],
+    inner_ids: Sequence[str],
 ) -> ImportItem | None:
     """The line for a commit; None if it has no message, or changed only private notes."""
     if not commit.message or is_private(commit, private):
@@ -60,7 +98,8 @@ def commit_item(
         "tags": extras.get("tags", []),
         "source_type": COMMIT,
         "source_id": source_id,
-        "previous_source_ids": [source_id],  # so it is compared with forgotten texts
+        # With these, it is also compared with forgotten texts.
+        "previous_source_ids": [source_id, *inner_ids][:MAX_PREVIOUS],
         "to_project": extras.get("project"),
         "scrub": True,
     }

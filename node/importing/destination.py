@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 
 PLACEMENTS: Final = 1_000
+MAX_IDS: Final = 10_000
 MAX_CONTAINED: Final = 100
 """The most of each that the node takes in one request."""
 
@@ -70,10 +71,17 @@ class Destination(ABC):
         """The memories with a source id: at least those in which that has one of these texts."""
         # The callers check each memory themselves, so the filter only saves time.
         wanted = [*containing] if len(containing) <= MAX_CONTAINED else []
-        fields = {**self.owner, "containing": wanted, "past": past, "commits": commits}
+        return self._listed({"containing": wanted, "past": past, "commits": commits})
+
+    def deleted_with(self, memories: Iterable[StoredText]) -> set[str]:
+        """The ids of the earlier wordings that a deletion of the memories would delete too."""
+        batches = batched((each.id for each in memories), MAX_IDS, strict=False)
+        return {each.id for ids in batches for each in self._listed({"deleted_with": ids})}
+
+    def _listed(self, fields: Mapping[str, Any]) -> Iterator[StoredText]:
         after = None
         while True:
-            page = self.call("list_imported", {**fields, "after": after})
+            page = self.call("list_imported", {**self.owner, **fields, "after": after})
             yield from msgspec.convert(page["memories"], list[StoredText])
             if (after := page["next"]) is None:
                 return

@@ -18,10 +18,17 @@ from typing import Any, Final
 
 from node.importing.arrivals import Arrivals
 from node.importing.branches import Line
-from node.importing.commit_messages import commit_item, stored_commits
+from node.importing.commit_messages import (
+    commit_item,
+    folders_around,
+    hash_of,
+    inner_source_ids,
+    outer_commits,
+    stored_commits,
+)
 from node.importing.destination import StoredText
 from node.importing.documents import Documents, imported_digest
-from node.importing.git_log import Repository, paths_of, with_earlier_names
+from node.importing.git_log import Commit, Repository, paths_of, with_earlier_names
 from node.importing.origins import Origin
 from node.importing.overwritten import restore_overwritten
 from node.importing.parsers.times import iso
@@ -87,7 +94,10 @@ class History:
     def _read_log(self, source: Path, repository: Repository, *, restart: bool) -> Timeline:
         documents = self._documents
         origin = Origin.of(source)
-        stored = stored_commits(documents.commit_memories, origin)
+        root = source.resolve()
+        around = folders_around(root, repository.whole().folder)
+        stored = outer_commits(self._destination, repository, around)
+        stored |= stored_commits(documents.commit_memories, origin)
         line = Line(repository, stored, documents.now)
         commits = line.commits
         known = 0 if restart else line.known
@@ -98,7 +108,6 @@ class History:
         timeline.private |= repository.ignored_among(paths_of(commits))
         timeline.read_after(extended_known)
         self._past += timeline.past
-        root = source.resolve()
         present = [x for x in documents.present if x.item.file and x.item.file.is_relative_to(root)]
         if not stored:
             self._dated_by_log.update(x for x in (*present, *timeline.past) if x.is_committed)
@@ -112,13 +121,24 @@ class History:
 
         private = with_earlier_names(timeline.private, commits)
         self.private_files |= private - documents.by_file.keys()
-        for commit in commits[known:]:
-            item = commit_item(
-                commit, origin, repository.folder, timeline.private, documents.extras
-            )
-            if item is not None and commit.hash not in stored:
-                self.commits.append(item)
+        if not any(each.resolve() in around for each in documents.existing):
+            new = [each for each in commits[known:] if each.hash not in stored]
+            self._add_messages(new, root, repository, timeline.private)
         return timeline
+
+    def _add_messages(
+        self, commits: Sequence[Commit], root: Path, repository: Repository, private: set[Path]
+    ) -> None:
+        documents = self._documents
+        origin = Origin.of(root)
+        source_ids: dict[str, list[str]] = defaultdict(list)
+        for each in documents.commit_memories:
+            source_ids[hash_of(each)].append(each.source_id)
+        for commit in commits:
+            inner = inner_source_ids(commit, root, source_ids[commit.hash])
+            item = commit_item(commit, origin, repository.folder, private, documents.extras, inner)
+            if item is not None:
+                self.commits.append(item)
 
     def _date_deleted(self, timeline: Timeline) -> None:
         """Date the sections that no new commit has changed, and whose memories are gone."""

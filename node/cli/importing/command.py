@@ -298,8 +298,9 @@ def _delete_stale(
     """
     counts["stale"] = len(stale)
     counts["deleted"] = 0
+    earlier = len(job.destination.deleted_with(stale))
     if stale:
-        _print_stale(stale)
+        _print_stale(stale, earlier)
     if stale and not given.dry_run:
         if not given.yes:
             _confirm_deletion()
@@ -325,12 +326,14 @@ def _check_missing(job: ImportJob, sources: SourcePaths, *, has_stale: bool) -> 
         raise sources.missing_path_error()
 
 
-def _print_stale(stale: Sequence[StoredText]) -> None:
+def _print_stale(stale: Sequence[StoredText], earlier: int) -> None:
     click.echo(f"memories whose file or section is gone: {len(stale)}", err=True)
     # A source id has the name of the file before its `#`.
     per_file = Counter(memory.source_id.partition("#")[0] for memory in stale)
     shown = [(file, str(count)) for file, count in per_file.most_common(SHOWN)]
     print_places(shown, total=len(per_file))
+    if earlier:
+        click.echo(f"their earlier wordings, which are deleted with them: {earlier}", err=True)
 
 
 def _confirm_deletion() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Annotated, Final
 
@@ -16,8 +17,9 @@ from node.memory.imports.placements import Placement, place
 from node.memory.writing.drafts import MAX_LABEL, digest_parts
 from storage.content import check_text
 from storage.errors import InvalidInput
-from storage.model import MAX_AHEAD, id_text, iso_time
-from storage.rows.memory import imported
+from storage.model import MAX_AHEAD, AgentProfile, MemoryId, id_text, iso_time
+from storage.postgres.pool import Tx
+from storage.rows.memory import imported, memories
 from storage.rows.memory.imported import Listed
 
 PAGE_CHARS: Final = 1 << 20
@@ -34,6 +36,8 @@ class ListImportedInput(Input):
     containing: Annotated[list[Label], Field(max_length=100)] = field(default_factory=list)
     past: bool = False  # also the earlier wordings of sections
     commits: bool = False  # also the messages of commits
+    # Only the earlier wordings that a deletion of these memories would delete too.
+    deleted_with: Annotated[list[Id], Field(max_length=10_000)] | None = None
     after: Id | None = None  # the `next` of the preceding page
 
 
@@ -73,13 +77,17 @@ class ImportedPage(Result):
 async def list_imported(call: Call, given: ListImportedInput) -> ImportedPage:
     """List the memories with a source id of one agent and user, to compare them with the files."""
     agent = call.agent(given.agent_id)
+    among = None
+    if given.deleted_with is not None:
+        among = await call.services.db.read(_earlier_wordings, agent, given.deleted_with)
     rows = await call.services.db.read(
         imported.listed,
         (agent.id, agent.project_id, agent.user_id),
         [check_text(each, "containing") for each in given.containing],
         given.after or b"",
         call.services.index.now(),
-        with_past=given.past,
+        among=among,
+        with_past=given.past or among is not None,
         with_commits=given.commits,
     )
     page = []
@@ -91,6 +99,11 @@ async def list_imported(call: Call, given: ListImportedInput) -> ImportedPage:
             break
     has_more = len(page) < len(rows) or len(rows) == imported.PAGE
     return ImportedPage(page, page[-1].id if has_more else None)
+
+
+async def _earlier_wordings(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId]) -> list[MemoryId]:
+    own = [row for row in await memories.by_ids(tx, ids) if agent.owns(row)]
+    return [*{*await imported.earlier_wordings(tx, own)} - {*ids}]
 
 
 def _imported_text(row: Listed) -> ImportedText:

@@ -122,6 +122,7 @@ async def listed(
     after: bytes,
     now: datetime,
     *,
+    among: Sequence[MemoryId] | None,
     with_past: bool,
     with_commits: bool,
 ) -> list[Listed]:
@@ -136,6 +137,7 @@ async def listed(
         patterns=[f"%{each}%" for each in escaped],
         after=after,
         now=now,
+        among=among,
         with_past=with_past,
         with_commits=with_commits,
         limit=PAGE,

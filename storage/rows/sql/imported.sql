@@ -72,6 +72,7 @@ WHERE m.agent_id = :agent_id AND m.id::bytea > :after::bytea AND m.source_id LIK
   AND m.project_id IS NOT DISTINCT FROM :project_id::bytea AND m.user_id IS NOT DISTINCT FROM :user_id::text
   AND m.kind = 'cell' AND m.source_type IS DISTINCT FROM 'store-item'
   AND m.deleted_at IS NULL AND m.visibility <> 'archived' AND (m.expires_at IS NULL OR m.expires_at > :now)
+  AND (:among::bytea[] IS NULL OR m.id = ANY (:among::bytea[]))
   AND (:with_commits::boolean OR m.source_type IS DISTINCT FROM 'commit')
   AND (:with_past::boolean OR m.source_id NOT LIKE 'past:%' OR m.superseded_by IS NULL OR m.corrected OR m.replaced)
   AND EXISTS (SELECT FROM live_rows l WHERE l.id = m.id OFFSET 0)

@@ -451,3 +451,48 @@ async def test_only_the_own_sections_can_be_placed(served: Edge, repo: Repo) -> 
     dangling = {"memories": [ended | {"superseded_by": "0" * 32}]}
     assert (await served.post("/api/memory/import/place", dangling)).status_code == 404
     assert await spans(served) == THREE_PORTS
+
+
+async def messages(served: Edge) -> list[str]:
+    return sorted(row["content"] for row in await stored(served) if row["source_type"] == "commit")
+
+
+@pytest.mark.parametrize("order", ["docs .", ". docs", "docs/ops.md docs . docs"])
+async def test_a_commit_is_stored_once_for_a_folder_and_its_parts(
+    served: Edge, repo: Repo, order: str
+) -> None:
+    for year in (1, 2):
+        files = {"docs/ops.md": port_is(7000 + year), "news.txt": f"The news of year {year}"}
+        repo.commit(f"202{year}-01-01", files, f"Use port {year}")
+        repo.commit(f"202{year}-06-01", {"news.txt": f"More of {year}"}, f"Add news {year}")
+        for source in order.split():
+            await sync(served, repo.folder / source)
+    assert await messages(served) == ["Add news 1", "Add news 2", "Use port 1", "Use port 2"]
+    assert [each for each in await spans(served) if each[0].startswith("700")] == [
+        ("7001", "2021-01-01", "2022-01-01", "7002"),
+        ("7002", "2022-01-01", None, None),
+    ]
+
+
+async def test_one_import_of_a_folder_and_its_part_stores_a_commit_once(
+    served: Edge, repo: Repo
+) -> None:
+    repo.commit("2021-01-01", {"docs/ops.md": port_is(7001)}, "Use port 1")
+    await sync(served, repo.folder / "docs", str(repo.folder))
+    assert await messages(served) == ["Use port 1"]
+
+
+async def test_a_hidden_folder_gets_its_past_after_its_repository(served: Edge, repo: Repo) -> None:
+    for year in (1, 2):
+        files = {".docs/ops.md": port_is(7000 + year), "news.txt": "The news"}
+        repo.commit(f"202{year}-01-01", files, f"Use port {year}")
+    await sync(served, repo.folder)
+    assert (await sync(served, repo.folder / ".docs"))["earlier"] == 1
+
+
+async def test_a_sync_names_the_earlier_wordings_that_it_deletes(served: Edge, repo: Repo) -> None:
+    await sync(served, with_three_ports(repo).folder)
+    write(repo.folder, {"ops.md": "# Ops\n## Host\nIt runs in the cellar\n"})
+    asked = await run(served, "import", str(repo.folder), "--sync")
+    assert "memories whose file or section is gone: 1" in asked.stderr
+    assert "their earlier wordings, which are deleted with them: 2" in asked.stderr

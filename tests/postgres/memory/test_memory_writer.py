@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -15,10 +16,13 @@ from node.memory.writing.remember import remember_batch, remember_each
 from node.memory.writing.writer import RememberResult
 from storage.errors import InvalidInput, ScopeErased
 from storage.model import AgentProfile, Scope, ScopeKind
+from storage.postgres import pool
 from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
 from storage.postgres.pool import Tx
 from storage.rows.deletion import scopes
+from storage.rows.memory import duplicates
 from tests.support.memory import START, World, statement
+from tests.support.spies import spy
 
 pytestmark = pytest.mark.slow
 
@@ -91,6 +95,55 @@ async def test_a_batch_stores_new_texts_and_counts_known_ones(world: World) -> N
     outcomes = await remember_batch(world.context, [Draft(t, agent.id) for t in ("known", "new")])
     assert both(outcomes) == [("known", True), ("new", False)]
     assert await world.value("SELECT count(*) FROM memory_history WHERE event = 'created'") == 2
+
+
+@pytest.mark.parametrize("identity", [None, "source_id", "idempotency_key"])
+async def test_a_known_batch_needs_no_vector_and_no_statement_for_each_text(
+    world: World, monkeypatch: pytest.MonkeyPatch, identity: str | None
+) -> None:
+    agent = await world.agent("a1")
+    fields = [{identity: f"key {n}"} if identity else {} for n in range(40)]
+    drafts = [Draft(f"text {n}", agent.id, **each) for n, each in enumerate(fields)]
+    await remember_batch(world.context, drafts)
+    embedded = spy(monkeypatch, world.context.embedder, "embed")
+    statements = spy(monkeypatch, pool, "_statement")
+    outcomes = await remember_batch(world.context, [*drafts, drafts[0]])
+    assert embedded == []
+    assert 0 < len(statements) < 20
+    assert [each.memory.seen_count for each in outcomes] == [2] * 40 + [3]
+    assert await world.value("SELECT sum(seen_count) FROM memories WHERE kind = 'cell'") == 81
+
+
+async def test_a_text_that_only_seemed_known_is_stored_with_its_vector(world: World) -> None:
+    agent = await world.agent("a1")
+    await world.store(agent, "known")
+    await world.store(agent, "said", who="ann")
+    drafts = [Draft("known", agent.id), Draft("said", agent.id, who="bob"), Draft("new", agent.id)]
+    outcomes = await remember_batch(world.context, drafts)
+    assert both(outcomes) == [("known", True), ("said", False), ("new", False)]
+    assert await world.rows(
+        "SELECT content, seen_count FROM memories m JOIN embeddings e ON e.memory_id = m.id"
+        " WHERE kind = 'cell' ORDER BY 1"
+    ) == [("known", 2), ("new", 1), ("said", 1), ("said", 1)]
+
+
+async def test_the_search_for_a_duplicate_reads_no_other_memory(world: World) -> None:
+    agent = await world.agent("a1")
+    await world.change("ANALYZE memories")  # the planner takes the agent for one without memories
+    drafts = [Draft(f"text {n}", agent.id, source_id=f"{n}" if n % 2 else None) for n in range(500)]
+    stored = await remember_batch(world.context, drafts)
+    read = statement(
+        "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables"
+        " WHERE relname = 'memories'"
+    )
+
+    async def rows_read(tx: Tx) -> int:
+        before = await tx.fetchval(read)
+        for each in stored[:2]:
+            assert await duplicates.find_duplicate(tx, replace(each.memory, id=bytes(16)))
+        return await tx.fetchval(read) - before
+
+    assert await world.db.transact(rows_read) < 20
 
 
 async def test_an_epoch_that_closed_since_the_last_commit_lets_nothing_in(world: World) -> None:

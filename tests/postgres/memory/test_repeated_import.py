@@ -10,7 +10,10 @@ import pytest
 
 from node.memory.settings import Quota, Quotas
 from tests.support.commands import done, run
+from tests.support.folders import write
+from tests.support.memory_calls import post
 from tests.support.services import Edge, edge, served
+from tests.support.spies import spy
 
 __all__ = ["edge", "served"]
 
@@ -131,3 +134,38 @@ async def test_a_dry_run_says_what_the_node_would_do(served: Edge, tmp_path: Pat
     told = json.loads((await run(served, "import", str(tmp_path), "--json")).stdout)
     assert {name: told[name] for name in counts} == {name: planned[name] for name in counts}
     assert told["failures"] == planned["failures"]
+
+
+FILES = {
+    "notes.md": FIRST,
+    "people.csv": "name,city\nAnn,Oslo\nBob,Rome\n",
+    "facts.jsonl": '{"content": "Tea is green"}\n{"content": "Ice is cold", "source_id": "7"}\n',
+    "talk.chat": "[2024-08-01 12:00] ann: Is the ferry late?\n[2024-08-01 12:01] bob: It is.\n",
+    "WhatsApp Chat.txt": "13/03/2024, 10:00 - Ann: Lunch?\n13/03/2024, 10:01 - Bob: At noon\n",
+}
+
+
+@pytest.mark.parametrize("options", [(), ("--share",), ("--sync", "--yes"), ("--history",)])
+async def test_an_unchanged_import_embeds_and_writes_nothing(
+    served: Edge, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: tuple[str, ...]
+) -> None:
+    write(tmp_path / "files", FILES)
+    command = ("import", str(tmp_path / "files"), *options)
+    assert (await done(served, *command))["stored"] == 9
+    versions = "SELECT id, xmin::text FROM memories WHERE source_id IS NOT NULL ORDER BY id"
+    before = await served.world.rows(versions)
+    embedded = spy(monkeypatch, served.world.context.embedder, "embed")
+    assert (await done(served, *command))["deduped"] == 9
+    assert embedded == []
+    assert await served.world.rows(versions) == before
+
+
+async def test_an_unchanged_import_is_refused_for_a_restricted_user(
+    served: Edge, tmp_path: Path
+) -> None:
+    write(tmp_path / "files", FILES)
+    command = ("import", str(tmp_path / "files"), "--user", "ann", "--json")
+    await run(served, *command)
+    await post(served, "users/restrict", user_id="ann")
+    told = json.loads((await run(served, *command)).stdout)
+    assert (told["stored"], told["deduped"]) == (0, 0)

@@ -229,7 +229,7 @@ class _Reading:
                 yield from self.folder(source, f"{name}/")
             elif not file.is_file():
                 yield SkippedFile(readable(name), "is not a regular file")
-            elif not file.resolve().is_relative_to(root):
+            elif file.is_symlink() and not file.resolve().is_relative_to(root):
                 yield ImportFault(readable(name), LINK_OUT)
             elif self.options.skips_links and file.is_symlink() and self._is_read(file, root):
                 yield SkippedFile(readable(name), "is a link to another file of the folder")

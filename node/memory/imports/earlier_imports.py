@@ -15,8 +15,8 @@ import msgspec
 
 from node.index.context import IndexContext
 from node.memory.context import WriteContext
-from node.memory.writing.drafts import Draft, check_all, digest_parts
-from storage.content import field_digest
+from node.memory.writing.drafts import Draft, check_all
+from storage.content import FIELD_DIGEST, field_digest
 from storage.model import AgentId, Visibility, compose
 from storage.rows.memory import imported
 from storage.rows.memory.imported import Imported, SourceKey
@@ -57,7 +57,7 @@ def is_unchanged(draft: Draft, row: Imported | None) -> bool:
 
 
 def _text_of(row: Imported) -> bytes | None:
-    return digest_parts(row.source_digest).get("content")
+    return row.source_digest[:FIELD_DIGEST] if row.source_digest else None
 
 
 def _digest(draft: Draft) -> bytes:

@@ -827,12 +827,12 @@ def _draft(call: Call, line: ImportLine) -> Draft:
     user_id = line.to_user or line.user_id
     general = line.general or line.id is not None  # an export says whose each memory is
     target = replace(line, agent_id=agent_id, project=project, user_id=user_id, general=general)
-    draft = make_draft(call, target)
     if line.id is None:
         if line.superseded_by is not None and line.superseded_at is None:
             raise InvalidInput("superseded_by needs superseded_at")
-        return replace(
-            draft,
+        return make_draft(
+            call,
+            target,
             held_from=line.held_from,
             # The clock of the machine with the files may be ahead.
             worded_at=line.worded_at and min(line.worded_at, call.services.index.now()),
@@ -847,7 +847,7 @@ def _draft(call: Call, line: ImportLine) -> Draft:
         )
     # An export is a copy of what was stored, and stays one.
     return replace(
-        draft,
+        make_draft(call, target),
         held_from=line.held_from,
         idempotency_key=None,
         exported=_exported(line),

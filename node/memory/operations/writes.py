@@ -652,8 +652,11 @@ def count_deduped(call: Call, results: Sequence[object]) -> None:
         call.services.metrics.memory.deduped_total.inc(deduped)
 
 
-def make_draft(call: Call, given: MemoryInput) -> Draft:
-    """The unsaved memory for an input. Raises InvalidInput, and as `Call.writer` does."""
+def make_draft(call: Call, given: MemoryInput, **more: Any) -> Draft:
+    """The unsaved memory for an input, with `more` fields.
+
+    Raises InvalidInput, and as `Call.writer` does.
+    """
     context = call.services.writing
     agent = call.for_user(given.user_id).writer(given.agent_id, general=given.general)
     if len(given.content) > context.settings.max_bytes:  # characters: fewer than bytes
@@ -687,6 +690,7 @@ def make_draft(call: Call, given: MemoryInput) -> Draft:
         actor=call.credential.actor,
         seen=call.seen,
         scrub=given.type == TURN if given.scrub is None else given.scrub,
+        **more,
     )
 
 

@@ -1,13 +1,14 @@
 -- Memories that came from files, and what people decided about them.
 
 -- name: by_source_ids
--- The live rows of an agent that have one of the source ids, oldest first.
+-- The live rows of an agent that have one of the source ids, oldest first. The condition on the agent can use no
+-- index, or the planner might read all rows of an agent that its statistics do not know yet.
 SELECT m.id, m.project_id, m.user_id, m.source_id, m.source_type, m.who, m.scope_label,
        coalesce(m.source_visibility, m.visibility) AS source_visibility, m.visibility,
        m.metadata::jsonb ->> 'user_id' AS named_user, m.source_digest, m.corrected,
        coalesce(m.original, m.content) AS content
 FROM memories m
-WHERE m.source_id = ANY (:source_ids::text[]) AND m.agent_id = :agent_id AND m.deleted_at IS NULL
+WHERE m.source_id = ANY (:source_ids::text[]) AND m.agent_id IS NOT DISTINCT FROM :agent_id::bytea AND m.deleted_at IS NULL
   AND coalesce(m.source_visibility, m.visibility) <> 'archived'
   AND m.source_type IS DISTINCT FROM 'store-item'
   AND EXISTS (SELECT FROM live_rows l WHERE l.id = m.id)
@@ -64,19 +65,23 @@ ORDER BY id LIMIT :limit;
 
 -- name: listed
 -- An owner's live memories with a source id, after an id. A row that is only set aside is no earlier wording yet.
+-- The ids are sorted first, so that only the rows of one page are checked and loaded.
 SELECT m.id, m.source_id, m.source_type, coalesce(m.original, m.content) AS content, m.source_digest, m.type,
        m.visibility, coalesce(m.source_visibility, m.visibility) AS source_visibility,
        m.metadata::jsonb ->> 'section' AS section, m.sequence, m.position, m.created_at, m.held_from
-FROM memories m
-WHERE m.agent_id = :agent_id AND m.id::bytea > :after::bytea AND m.source_id LIKE ANY (:patterns::text[])
-  AND m.project_id IS NOT DISTINCT FROM :project_id::bytea AND m.user_id IS NOT DISTINCT FROM :user_id::text
+FROM (SELECT o.id FROM memories o
+      WHERE o.agent_id = :agent_id AND o.id::bytea > :after::bytea AND o.source_id LIKE ANY (:patterns::text[])
+        AND o.user_id IS NOT DISTINCT FROM :user_id::text
+      ORDER BY o.id OFFSET 0) sorted,
+LATERAL (SELECT * FROM memories WHERE id = sorted.id OFFSET 0) m
+WHERE m.project_id IS NOT DISTINCT FROM :project_id::bytea
   AND m.kind = 'cell' AND m.source_type IS DISTINCT FROM 'store-item'
   AND m.deleted_at IS NULL AND m.visibility <> 'archived' AND (m.expires_at IS NULL OR m.expires_at > :now)
   AND (:among::bytea[] IS NULL OR m.id = ANY (:among::bytea[]))
   AND (:with_commits::boolean OR m.source_type IS DISTINCT FROM 'commit')
   AND (:with_past::boolean OR m.source_id NOT LIKE 'past:%' OR m.superseded_by IS NULL OR m.corrected OR m.replaced)
   AND EXISTS (SELECT FROM live_rows l WHERE l.id = m.id OFFSET 0)
-ORDER BY m.id LIMIT :limit;
+ORDER BY sorted.id LIMIT :limit;
 
 -- name: earlier_wordings
 -- The earlier wordings of sections, also in several steps, without those that are forgotten.

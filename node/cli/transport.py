@@ -93,6 +93,8 @@ class Address:
         self._host = self._parts.hostname or ""
         if not self._host or " " in self._host or not self._host.isprintable():
             raise ValueError("expected a host name")
+        if self._parts.username is not None:
+            raise ValueError("expected no user name or password; use --token")
         self._host.encode("idna")  # raises for a name that cannot be looked up
         self._port = self._parts.port
         self._prefix = quote(self._parts.path, safe=URL_SIGNS)

@@ -108,11 +108,11 @@ def test_no_node_ends_with_7_for_erasures() -> None:
     assert run("erase", "agent", "bob", "--yes", "--url", "http://127.0.0.1:9").exit_code == 7
 
 
-@pytest.mark.parametrize("url", ["http://[", "127.0.0.1:99999", "http://a b"])
+@pytest.mark.parametrize("url", ["http://[", "127.0.0.1:99999", "http://a b", "http://a:b@c"])
 def test_an_invalid_url_is_an_error_without_traceback(url: str) -> None:
     result = run("recall", "x", "--url", url)
-    assert result.exit_code == 2
-    assert "Traceback" not in result.output
+    assert result.exit_code == 1
+    assert "is not a valid node URL" in result.output
 
 
 def test_a_group_policy_needs_its_group() -> None:

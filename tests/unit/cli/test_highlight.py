@@ -58,8 +58,8 @@ def test_only_a_terminal_without_no_color_is_coloured(
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setenv("NO_COLOR", environment)
     assert has_colours() is seen
-    assert bool(highlighted("green tea", word_pattern("tea")).spans) is seen
+    assert (highlighted("green tea", word_pattern("tea")) != "green tea") is seen
 
 
 def test_what_is_marked_stays_harmless() -> None:
-    assert highlighted("tea\x1b[2J", word_pattern("tea")).plain == "tea\ufffd[2J"
+    assert highlighted("tea\x1b[2J", word_pattern("tea")) == "tea\ufffd[2J"

@@ -7,16 +7,13 @@ import re
 import sys
 from typing import Final
 
-from rich.text import Text
+import click
 
 from node.cli.terminal import safe
-from storage.model import compose
 from storage.text.spellings import pattern_of, without_loose_marks
-from storage.text.terms import bigrams
 
 EXCERPT: Final = 400
 """Length of an excerpt in characters."""
-STYLE: Final = "bold yellow"
 MAX_WORDS: Final = 32
 """Maximum number of query words that are highlighted."""
 SHORT_WORD: Final = 2
@@ -30,10 +27,16 @@ def word_pattern(query: str) -> re.Pattern[str] | None:
     Accents and vowel marks are ignored. For scripts without spaces it matches pairs of neighbouring
     characters. None without any word.
     """
-    unspaced = bigrams(query)
+    unspaced = []
+    if not query.isascii():  # the imports take a tenth of the command's time
+        from storage.model import compose
+        from storage.text.terms import bigrams
+
+        unspaced = bigrams(query)
+        query = compose(query)
     single = {one for one in unspaced if len(one) == 1}
     pairs = [one for one in unspaced if len(one) > 1] or sorted(single)
-    plain = without_loose_marks(compose(query).lower())
+    plain = without_loose_marks(query.lower())
     words = [word for word in _WORD.findall(plain) if not single & set(word)]
     long = [word for word in words if len(word) > SHORT_WORD] or words
     parts = [rf"(?<!\w){pattern_of(word)}\w{{0,3}}(?!\w)" for word in long[:MAX_WORDS]]
@@ -52,12 +55,11 @@ def excerpt(text: str, words: re.Pattern[str] | None, length: int = EXCERPT) -> 
     return f"{'… ' if start else ''}{text[start:end].strip()}{' …' if end < len(text) else ''}"
 
 
-def highlighted(text: str, words: re.Pattern[str] | None) -> Text:
+def highlighted(text: str, words: re.Pattern[str] | None) -> str:
     """The text without control characters; matches are coloured if `has_colours`."""
-    shown = Text(safe(text))
-    if words is not None and has_colours():
-        shown.highlight_regex(words, STYLE)
-    return shown
+    if words is None or not has_colours():
+        return safe(text)
+    return words.sub(lambda found: click.style(found[0], fg="yellow", bold=True), safe(text))
 
 
 def has_colours() -> bool:

@@ -58,6 +58,7 @@ ADVICE = (
     "mnemesh's `remember` tool. `recall` searches earlier sessions, and `get_memory` opens one."
 )
 """For the start of a session. It stands outside the context, which is data."""
+MAX_EVENT_BYTES = 16 << 20
 NOT_ASKED = "mesh: not asked"
 INCOMPLETE = (
     "mnemesh: this node may lack some of the team's notes. Your prompts stay here, unless you "
@@ -70,7 +71,10 @@ def main(arguments: list[str]) -> None:
     try:
         parts = (each.removeprefix("--").partition("=") for each in arguments)
         options = {name: value for name, _, value in parts}
-        event = json.loads(sys.stdin.buffer.read().decode(errors="replace"))
+        raw = sys.stdin.buffer.read(MAX_EVENT_BYTES + 1)
+        if len(raw) > MAX_EVENT_BYTES:
+            raise OSError(f"the event is larger than the limit of {MAX_EVENT_BYTES >> 20} MiB")
+        event = json.loads(raw.decode(errors="replace"))
         answer = handle(event, options)
     except Exception as error:  # noqa: BLE001 - shown to the user, whose prompt must go on
         cause = error if isinstance(error, OSError) else type(error).__name__

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import pwd
@@ -215,3 +216,11 @@ def test_settings_that_cannot_be_read_are_not_changed(tmp_path: Path, text: str)
     file.write_text(text)
     done = hooks("install", "claude-code", "--path", tmp_path, "--settings", file)
     assert (done.exit_code, "not changed" in done.output, file.read_text()) == (1, True, text)
+
+
+def test_an_event_beyond_the_limit_is_reported_and_the_prompt_goes_on(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b" " * (17 << 20))))
+    hook.main([])
+    assert json.loads(capsys.readouterr().out)["systemMessage"].endswith("the limit of 16 MiB")

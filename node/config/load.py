@@ -50,7 +50,7 @@ from node.config.sections import (
     SearchSection,
     TelemetrySection,
 )
-from node.config.yaml_file import YamlProblem, line_of, read_yaml_map, stray_character
+from node.config.yaml_file import YamlProblem, lines_of_keys, read_yaml_map, stray_character
 from node.text_files import decode
 from storage.errors import InvalidInput, StartRefused
 
@@ -204,8 +204,10 @@ def load_config(folder: Path, environ: Mapping[str, str]) -> LoadedConfig:
     except ConfigError as error:
         if source is None or error.source != source.name:
             raise
-        problems = [_with_line(source, each) for each in error.problems]
-        if stray := stray_character(decode(source.read_bytes())):
+        text = decode(source.read_bytes())
+        lines = lines_of_keys(text)
+        problems = [_with_line(each, lines) for each in error.problems]
+        if stray := stray_character(text):
             problems.insert(0, stray)
         raise ConfigError(source.name, tuple(problems)) from error
 
@@ -226,10 +228,12 @@ def read_config_file(file: Path | None) -> dict[str, Any]:
         raise ConfigError(file.name, (str(problem),)) from problem
 
 
-def _with_line(source: Path, problem: str) -> str:
-    """Append the line number of its key to a problem message."""
-    line = line_of(source, problem.partition(":")[0])
-    return problem if line is None else f"{problem} (line {line})"
+def _with_line(problem: str, lines: Mapping[str, int]) -> str:
+    """Append the line of its key to a problem; for a missing key, that of the nearest parent."""
+    key = problem.partition(":")[0]
+    while key and key not in lines:
+        key = key[: max(key.rfind("."), key.rfind("["), 0)]
+    return f"{problem} (line {lines[key]})" if key else problem
 
 
 def parse_config(

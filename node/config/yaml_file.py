@@ -64,7 +64,7 @@ def read_yaml_map(path: Path) -> dict[str, Any]:
     if fault is not None:
         raise YamlProblem(fault)
     if len(data) > MAX_FILE_BYTES:
-        raise YamlProblem(f"is larger than {MAX_FILE_BYTES} bytes")
+        raise YamlProblem(f"is larger than the limit of {MAX_FILE_BYTES >> 10} KiB")
     return parse_yaml_map(data)
 
 
@@ -137,27 +137,25 @@ def stray_character(text: str, error: MarkedYAMLError | None = None) -> str | No
     return None
 
 
-def line_of(path: Path, key: str) -> int | None:
-    """The line of a key such as `gossip.limits` or `agents.roster[0]` in a valid file.
+def lines_of_keys(text: str) -> dict[str, int]:
+    """The line of each key of a valid file, such as `gossip.limits` or `agents.roster[0]`."""
+    root = syntax_tree(text)
+    if root is None:
+        return {}
+    _merge_repeated(root)
+    return dict(_keys_below(root, ""))
 
-    For a missing key, the line of its nearest parent section, or None.
-    """
-    node: Node | None = syntax_tree(decode(path.read_bytes()))
+
+def _keys_below(node: Node, path: str) -> Iterator[tuple[str, int]]:
     if isinstance(node, MappingNode):
-        _merge_repeated(node)
-    line: int | None = None
-    for part in re.findall(r"[^.\[\]]+", key):
-        if isinstance(node, MappingNode):
-            pairs = [(name, value) for name, value in node.value if name.value == part]
-        elif isinstance(node, SequenceNode) and part.isdecimal():
-            pairs = [(item, item) for item in node.value[int(part) :][:1]]
-        else:
-            break
-        if not pairs:
-            break
-        line = pairs[0][0].start_mark.line + 1
-        node = pairs[0][1]
-    return line
+        for name, value in node.value:
+            key = f"{path}.{name.value}" if path else name.value
+            yield key, name.start_mark.line + 1
+            yield from _keys_below(value, key)
+    elif isinstance(node, SequenceNode):
+        for number, item in enumerate(node.value):
+            yield f"{path}[{number}]", item.start_mark.line + 1
+            yield from _keys_below(item, f"{path}[{number}]")
 
 
 @contextmanager
@@ -205,7 +203,7 @@ class _BoundedComposer(Composer):
         if isinstance(event, AliasEvent):
             raise _refuse("aliases are not allowed", event.start_mark)
         if self._depth >= MAX_DEPTH:
-            raise _refuse("nested too deeply", event.start_mark)
+            raise _refuse(f"nested deeper than the limit of {MAX_DEPTH} levels", event.start_mark)
         self.anchors.clear()  # the warning about a repeated anchor would quote the file
         self._depth += 1
         node = super().compose_node(parent, index)

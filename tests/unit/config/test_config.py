@@ -7,6 +7,7 @@ import re
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -14,6 +15,7 @@ from hypothesis import strategies as st
 
 from erasure.settings import ErasureSettings
 from gossip.settings import GossipSettings
+from node.config import yaml_file
 from node.config.field_types import is_loopback
 from node.config.load import Config, ConfigError, load_config, parse_config
 from node.config.new_file import DEFAULT_PORT, new_file_text
@@ -107,7 +109,7 @@ def test_bad_size_is_refused(value: object) -> None:
     [
         (b"a: &x 1\nb: *x", "line 2, column 4: aliases are not allowed"),
         (b"a: 1\nb:\n  c: 1\n  c: 2", "line 4, column 3: key c appears twice"),
-        (b"[" * 5000, "line 1, column 21: nested too deeply"),
+        (b"[" * 5000, "line 1, column 21: nested deeper than the limit of 20 levels"),
         (b"1: 2", "line 1, column 1: a key must be text"),
         (b"x: !!python/object/apply:os.system [a]", "line 1, column 4: is not valid YAML"),
         (b"a: !!bool hunter2", "is not valid YAML"),
@@ -159,7 +161,7 @@ def test_a_file_that_declares_yaml_1_1_is_read_like_any_other() -> None:
 
 def test_file_that_is_too_large_is_refused(tmp_path: Path) -> None:
     (tmp_path / "agent.yaml").write_bytes(b"#" * (MAX_FILE_BYTES + 1))
-    with pytest.raises(ConfigError, match=r"^agent\.yaml: is larger than 262144 bytes$"):
+    with pytest.raises(ConfigError, match=r"^agent\.yaml: is larger than the limit of 256 KiB$"):
         load_config(tmp_path, {})
 
 
@@ -712,3 +714,16 @@ def test_a_script_can_append_the_backup_window(text: str) -> None:
     appended = text + "erasure: {backup_window: 30d}\n"
     erasure = parse_config(parse_yaml_text(appended), {}).config.erasure
     assert (erasure.backup_window, erasure.physical) == (30 * DAY, "auto")
+
+
+def test_the_lines_of_all_mistakes_come_from_one_more_parse(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rules = "".join(f"    - {{agent: a{n}, ttl: 7 dayz}}\n" for n in range(5))
+    (tmp_path / "agent.yaml").write_text(f"retention:\n  rules:\n{rules}")
+    parser = Mock(wraps=yaml_file._parser)
+    monkeypatch.setattr(yaml_file, "_parser", parser)
+    with pytest.raises(ConfigError) as raised:
+        load_config(tmp_path, {})
+    assert [each[-8:] for each in raised.value.problems] == [f"(line {n})" for n in range(3, 8)]
+    assert parser.call_count == 2

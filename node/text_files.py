@@ -18,12 +18,13 @@ import io
 import json
 import re
 from collections.abc import Iterator
-from typing import IO, Any, Final, NoReturn
+from typing import IO, Any, Final
+
+from node.json_limits import too_deep, too_many_elements, too_many_values
 
 MIB: Final = 1 << 20
 MAX_LINE: Final = 16 * MIB
 """Maximum characters of a line in a file that is read line by line."""
-MAX_JSON_DEPTH: Final = 200
 MAX_JSON_VALUES: Final = 5_000_000
 """A parsed value takes up to 100 bytes, however short it is in the file."""
 NOT_UTF8: Final = "is not UTF-8 text; save the file as UTF-8"
@@ -45,6 +46,14 @@ def too_large(limit: int) -> TextError:
     """The error for a file of more than `limit` bytes."""
     size = f"{limit // MIB} MiB" if limit % MIB == 0 else f"{limit} bytes"
     return TextError(f"is larger than the limit of {size}")
+
+
+def read_whole(stream: IO[bytes], limit: int) -> bytes:
+    """All bytes of a stream. Raises TextError as soon as there are more than `limit`."""
+    raw = stream.read(limit + 1)
+    if len(raw) > limit:
+        raise too_large(limit)
+    return raw
 
 
 def is_damaged(text: str) -> bool:
@@ -144,38 +153,24 @@ def _json_object(line: str | TextError) -> dict[str, Any]:
 
 def parse_json(text: str) -> Any:
     """Parse JSON within the limits on values and nesting. Raises TextError."""
-    containers = text.count("[") + text.count("{")
-    if len(text) > MAX_JSON_VALUES and containers + text.count(",") > MAX_JSON_VALUES:
-        raise TextError(f"has more than the limit of {MAX_JSON_VALUES:,} JSON values")
+    check_json(text)
     try:
-        value = json.loads(text)
-    except RecursionError:
-        _too_deep()
+        return json.loads(text)
     except json.JSONDecodeError as error:
         line = f"line {error.lineno}, " if "\n" in text else ""
         cause = error.msg.removesuffix(" at")
         raise TextError(f"is not JSON: {cause} at {line}column {error.colno}") from None
     except ValueError:
         raise TextError("has a number with too many digits") from None
-    if containers > MAX_JSON_DEPTH:
-        check_depth(value)
-    return value
 
 
-def check_depth(value: Any) -> None:
-    """Raise TextError if a JSON value is nested more than MAX_JSON_DEPTH levels deep."""
-    level = [value] if isinstance(value, dict | list) else []
-    for _ in range(MAX_JSON_DEPTH):
-        level = [
-            each
-            for outer in level
-            for each in (outer.values() if isinstance(outer, dict) else outer)
-            if isinstance(each, dict | list)
-        ]
-        if not level:
-            return
-    _too_deep()
-
-
-def _too_deep() -> NoReturn:
-    raise TextError(f"is nested deeper than the limit of {MAX_JSON_DEPTH} levels") from None
+def check_json(text: str) -> None:
+    """Raise TextError if a JSON text has too many values, or is nested too deeply."""
+    raw = text.encode("utf-8", "surrogatepass")
+    problem = (
+        too_many_values(raw, MAX_JSON_VALUES)
+        or too_many_elements([raw], most=len(raw))
+        or too_deep(raw)
+    )
+    if problem:
+        raise TextError(problem)

@@ -17,13 +17,14 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from node.access.authority import Authority
-from node.api.problems import BodyTooLarge, WrongMediaType, count_refusal
+from node.api.problems import WrongMediaType, count_refusal
 from node.api.route import JSON, MAX_BODY
 from node.http.endpoint import (
     CLIENT_GONE,
     ClientGone,
     InFlightRequests,
     announced_size,
+    check_for_sdk,
     has_body,
     identify,
     read_body,
@@ -91,16 +92,12 @@ def a2a_routes(
 
 
 async def _body(request: Request) -> bytes:
-    """The request body, possibly empty. Raises as `read_body`, also for too many JSON values."""
+    """The request body, possibly empty. Raises as `read_body` and `check_for_sdk`."""
     if not has_body(request):
         return b""
     is_a2a = request.headers.get("content-type", "").startswith(A2A_JSON)
     raw = await read_body(request, A2A_JSON if is_a2a else JSON, MAX_BODY)
-    if b"\x00" in raw:  # UTF-16 or UTF-32, which the SDK reads and the count below does not
-        raise WrongMediaType("the body must be UTF-8")
-    outside_strings = b"".join(raw.replace(rb"\\", b"").replace(rb"\"", b"").split(b'"')[::2])
-    if sum(map(outside_strings.count, b",[{")) >= MAX_VALUES:
-        raise BodyTooLarge(f"the body has more than {MAX_VALUES} values")
+    check_for_sdk(raw, MAX_VALUES)
     return raw
 
 

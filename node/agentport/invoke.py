@@ -8,18 +8,17 @@ from typing import Any, Final
 
 from mnemesh.client.wire import messages
 from mnemesh.client.wire.codec import encode as frame
-from node.api.inputs import exceeds_elements, parse, parse_json
+from node.api.inputs import as_utf8, parse, parse_json
 from node.api.operation import Call, Operation
 from node.api.results import encode
 from node.api.route import NDJSON
 from node.api.table import OPERATIONS
+from node.json_limits import MAX_BULK_ELEMENTS, too_many_elements
 from node.memory.operations.transfer import MAX_LINES
 from node.memory.operations.watch import watch
 from node.validation import printable_name
 from storage.errors import InvalidInput
 
-MAX_ELEMENTS: Final = 1_000_000
-"""Maximum objects, arrays and strings in an input; a batch may have much metadata."""
 PART_BYTES: Final = 256 * 1024
 """Maximum bytes of a result per frame, so that other replies need not wait for a long one."""
 
@@ -57,8 +56,8 @@ async def invoke(
 
 def read_input(operation: Operation[Any, Any], raw: bytes) -> Any:
     """The validated input of a request. Raises InvalidInput."""
-    if exceeds_elements([raw], MAX_ELEMENTS):
-        raise InvalidInput(f"the input has more than {MAX_ELEMENTS} objects, arrays and strings")
+    if problem := too_many_elements([as_utf8(raw)], MAX_BULK_ELEMENTS):
+        raise InvalidInput(f"the input {problem}")
     if raw.lstrip()[:1] != b"{":
         raise InvalidInput("the input must be a JSON object")
     data = parse_json(raw)

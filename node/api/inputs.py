@@ -9,7 +9,9 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
+from functools import partial
 from inspect import cleandoc
+from itertools import islice
 from typing import Annotated, Any, ClassVar, Final, TypeAlias, cast
 from zoneinfo import ZoneInfo
 
@@ -19,6 +21,7 @@ from pydantic import (
     AfterValidator,
     BeforeValidator,
     ConfigDict,
+    FailFast,
     Field,
     GetCoreSchemaHandler,
     GetJsonSchemaHandler,
@@ -26,11 +29,13 @@ from pydantic import (
     TypeAdapter,
     ValidationError,
     WrapValidator,
+    model_validator,
 )
-from pydantic_core import CoreSchema
+from pydantic_core import CoreSchema, PydanticCustomError
 from pydantic_core.core_schema import no_info_after_validator_function
 
 from mnemesh.local_days import in_callers_zone
+from node.json_limits import too_deep, too_many_elements
 from node.memory.writing.drafts import MAX_LABEL, MAX_TAG
 from node.validation import expected, field_error, one_of, printable_name, validation_message
 from storage.content import UNPRINTABLE
@@ -47,9 +52,8 @@ MAX_SUBJECTS: Final = 32
 MAX_DIMENSION: Final = 8_192
 MAX_REPLACED: Final = 500  # as many as a text has chunks
 MAX_OFFSET: Final = 100_000
-MAX_ELEMENTS: Final = 250_000
-"""Maximum objects, arrays and strings, keys included, in the JSON of a request; each blocks the
-event loop for about a microsecond. Numbers are cheaper and vectors need many: they do not count."""
+MAX_FIELDS: Final = 1_000
+"""Of one object. More are refused as a whole, since each unknown one would get its own error."""
 VECTOR: Final = "vector"
 """The JSON format of vectors, whose length depends on the node's model."""
 EARLIEST: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -64,6 +68,7 @@ _VISIBILITIES: Final = {each.value: each for each in Visibility}
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _WITH_ZONE: Final = re.compile(r"([^\[]+)\[([^\[\]]+)\]")
 _ARRAY_START: Final = re.compile(r'\[\s*"')
+_LISTED: Final = re.compile(r"[^,\s][^,]*")
 _WHOLE: Final = re.compile(r"[+-]?[0-9]{1,20}")
 
 
@@ -103,6 +108,13 @@ class Input:
             inner = inner["schema"]
         inner["strict"] = False
         return schema
+
+    @model_validator(mode="before")
+    @staticmethod
+    def _count_fields(value: object) -> object:
+        if type(value) is dict and len(value) > MAX_FIELDS:
+            raise field_error(f"has more than {MAX_FIELDS} fields")
+        return value
 
 
 @dataclass(slots=True, kw_only=True)
@@ -213,10 +225,24 @@ def _read_ttl(value: object) -> object:
     return value
 
 
-def _split(value: object) -> object:
+def _split(value: object, most: int) -> object:
+    """A list or comma-separated text as a tuple. pydantic would count the items only at the end."""
     if isinstance(value, str):
-        return tuple(part.strip() for part in value.split(",") if part.strip())
-    return tuple(value) if isinstance(value, list) else value
+        parts = (found[0].rstrip() for found in _LISTED.finditer(value))
+        value = [*islice(parts, most + 1)]
+    if not isinstance(value, list | tuple):
+        return value
+    if len(value) > most:
+        raise field_error(f"has more than {most} items")
+    return tuple(value)
+
+
+def _load(text: str, **options: Any) -> object:
+    """Parse JSON that is given as a string. Raises ValueError, also beyond the limits."""
+    raw = text.encode("utf-8", "surrogatepass")
+    if problem := too_many_elements([raw]) or too_deep(raw):
+        raise field_error(problem)
+    return json.loads(text, **options)
 
 
 def _read_array(value: object) -> object:
@@ -224,25 +250,18 @@ def _read_array(value: object) -> object:
     if not isinstance(value, str) or _ARRAY_START.match(value) is None:
         return value
     try:
-        return json.loads(value)
-    except (ValueError, RecursionError):
+        return _load(value)
+    except ValueError:
         return value  # a name that only starts like an array
 
 
 def _split_names(value: object) -> object:
-    found = _split(_read_array(value))
-    if isinstance(found, tuple) and len(found) > MAX_VALUES:
-        raise field_error(f"has more than {MAX_VALUES} values")
-    return found
+    return _split(_read_array(value), MAX_VALUES)
 
 
 def _read_subjects(value: object) -> object:
     found = _read_array(value)
-    if isinstance(found, str):
-        return (found,)
-    if isinstance(found, list | tuple) and len(found) > MAX_SUBJECTS:
-        raise field_error(f"has more than {MAX_SUBJECTS} values")
-    return tuple(found) if isinstance(found, list) else found
+    return (found,) if isinstance(found, str) else _split(found, MAX_SUBJECTS)
 
 
 def _read_flag(value: object) -> object:
@@ -347,8 +366,10 @@ def _read_object(value: object) -> object:
     if not isinstance(value, str):
         return value
     try:
-        return json.loads(value, object_pairs_hook=_unique_keys)
-    except (ValueError, RecursionError):
+        return _load(value, object_pairs_hook=_unique_keys)
+    except PydanticCustomError:
+        raise
+    except ValueError:
         raise field_error("is not valid JSON") from None
 
 
@@ -379,7 +400,9 @@ NAME_FORM: Final = rf"^(?!.*\.\.)(?=.*[^ ])[^/{UNPRINTABLE}]+$"
 TAG_FORM: Final = NAME_FORM.replace("[^/", "[^")
 """What `check_name` accepts, as patterns of JSON schema."""
 Tag: TypeAlias = Annotated[str, described(minLength=1, maxLength=MAX_TAG, pattern=TAG_FORM)]
-Tags: TypeAlias = Annotated[tuple[Tag, ...], BeforeValidator(_split), described(maxItems=MAX_TAGS)]
+Tags: TypeAlias = Annotated[
+    tuple[Tag, ...], BeforeValidator(partial(_split, most=MAX_TAGS)), described(maxItems=MAX_TAGS)
+]
 """A list, or comma-separated text."""
 NewName: TypeAlias = Annotated[str, Field(min_length=1), described(pattern=NAME_FORM)]
 """The name of an agent or project to create."""
@@ -440,7 +463,7 @@ FilterObject: TypeAlias = Annotated[
 ]
 MetadataFilter: TypeAlias = Annotated[str, converted(FilterObject, _as_metadata(conditions_text))]
 """Conditions on metadata, as text for `Filters`; in a query string the object is JSON text."""
-Quotation: TypeAlias = Annotated[dict[StorableText, StorableText], described(**_KEYS)]
+Quotation: TypeAlias = Annotated[dict[StorableText, StorableText], FailFast(), described(**_KEYS)]
 """A source location and its quoted text, as string fields."""
 Position: TypeAlias = Annotated[int, WHOLE, described(minimum=0, maximum=LAST_POSITION)]
 """The index of a memory in its conversation or file."""
@@ -479,7 +502,9 @@ Id: TypeAlias = Annotated[
 ]
 """A UUID with or without dashes, as 16 bytes."""
 Replaced: TypeAlias = Annotated[
-    tuple[Id, ...], BeforeValidator(_split), described(maxItems=MAX_REPLACED)
+    tuple[Id, ...],
+    BeforeValidator(partial(_split, most=MAX_REPLACED)),
+    described(maxItems=MAX_REPLACED),
 ]
 """The ids of the memories that a new one replaces: a list, or comma-separated text."""
 NodeName: TypeAlias = Name
@@ -513,37 +538,28 @@ def parse_query(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
     return found
 
 
-def exceeds_elements(texts: Iterable[bytes], limit: int = MAX_ELEMENTS) -> bool:
-    """Whether JSON texts together have more objects, arrays and strings; does not parse them."""
-    texts = list(texts)
-    if sum(map(len, texts)) <= limit:
-        return False
-    if sum(raw.count(opening) for raw in texts for opening in b'"[{') <= limit:
-        return False  # even with those inside strings, which take longer to tell apart
-    for raw in texts:
-        is_utf8 = b"\x00" not in raw  # in UTF-16 and UTF-32 every such byte is counted
-        plain = raw.replace(rb"\\", b"").replace(rb"\"", b"") if is_utf8 else raw
-        limit -= plain.count(b'"') // 2
-        if limit >= 0 and is_utf8:
-            plain = b"".join(plain.split(b'"')[::2])
-        limit -= plain.count(b"[") + plain.count(b"{")
-    return limit < 0
-
-
 def parse_json(raw: bytes) -> dict[str, Any]:
     """The object in a JSON body; empty for other JSON values and for an empty body.
 
-    Raises InvalidInput for invalid JSON, NaN, infinities and duplicate names.
+    Raises InvalidInput for invalid JSON, NaN, infinities, duplicate names and deep nesting.
     """
     if not raw.strip():
         return {}
+    if problem := too_deep(as_utf8(raw)):
+        raise InvalidInput(f"the body {problem}")
     try:
         value = _DECODER.decode(raw.decode(json.detect_encoding(raw), "surrogatepass"))
-    except (ValueError, RecursionError) as error:
+    except ValueError as error:
         if isinstance(error, _DuplicateKey):
             raise InvalidInput(f"duplicate field: {printable_name(error.name)}") from None
         raise InvalidInput("the body is not valid JSON") from None
     return value if isinstance(value, dict) else {}
+
+
+def as_utf8(raw: bytes) -> bytes:
+    """JSON in UTF-8, also if it was sent as UTF-16 or UTF-32."""
+    encoding = json.detect_encoding(raw)
+    return raw if encoding == "utf-8" else raw.decode(encoding, "replace").encode()
 
 
 class _DuplicateKey(ValueError):

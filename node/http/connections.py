@@ -12,15 +12,12 @@ import logging
 import resource
 from collections.abc import Callable
 from enum import IntEnum
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import httptools
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 
 from node.api.problems import HttpProblem
-
-if TYPE_CHECKING:
-    pass
 
 HEAD_S: Final = 10.0
 """Timeout in seconds for the request line and headers."""
@@ -68,6 +65,10 @@ def most_connections() -> int:
     return MAX_CONNECTIONS if files == resource.RLIM_INFINITY else min(MAX_CONNECTIONS, files // 2)
 
 
+def _head_too_long() -> str:
+    return f"the URL and the headers exceed the limit of {MAX_HEAD:,} bytes"
+
+
 class WaitingConnections:
     """The connections that are waiting for their clients; for one event loop.
 
@@ -104,7 +105,7 @@ class WaitingConnections:
 
 
 class LimitedProtocol(HttpToolsProtocol):
-    """uvicorn's HTTP protocol with further limits; a connection that exceeds one is aborted.
+    """uvicorn's HTTP protocol with further limits; a connection that exceeds one is closed.
 
     Runs on the asyncio loop. Requests are served as if they had no `Upgrade` header.
     """
@@ -151,28 +152,32 @@ class LimitedProtocol(HttpToolsProtocol):
         try:
             while data:
                 data = self._parse(data)
-        except httptools.HttpParserError:
-            self.send_400_response("Invalid HTTP request received.")
-        most = MAX_HEAD if self._in_head else MAX_REQUEST
-        if self._received_bytes > most or len(self.pipeline) > MAX_PIPELINED:
+        except httptools.HttpParserError as error:
+            is_over_limit = isinstance(error.__context__, HttpProblem)  # raised by a callback
+            cause = str(error.__context__) if is_over_limit else "Invalid HTTP request received."
+            self.send_400_response(cause)
+        if self._received_bytes > MAX_REQUEST or len(self.pipeline) > MAX_PIPELINED:
             self.transport.abort()
+        elif self._in_head and self._received_bytes > MAX_HEAD and not self.transport.is_closing():
+            self.send_400_response(_head_too_long())
+            self._limit_receive(REST_S)
         elif self._in_head and self._answered and self._receive_timer is None:
             self._limit_receive(HEAD_S)
 
     def on_message_begin(self) -> None:
         if len(self.pipeline) > MAX_PIPELINED:
-            raise HttpProblem("too many pipelined requests")  # stops the parser
+            raise HttpProblem(f"more than the limit of {MAX_PIPELINED} requests are pipelined")
         super().on_message_begin()
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if self._in_head:  # trailers after a body are dropped
             if len(self.headers) >= MAX_HEADERS:
-                raise HttpProblem("too many headers")
+                raise HttpProblem(f"the request has more than the limit of {MAX_HEADERS} headers")
             super().on_header(name, value)
 
     def on_headers_complete(self) -> None:
         if len(self.url) + sum(len(name) + len(value) for name, value in self.headers) > MAX_HEAD:
-            raise HttpProblem("the headers are too long")  # `data_received` checks unfinished ones
+            raise HttpProblem(_head_too_long())  # `data_received` checks unfinished ones
         if self.parser.should_upgrade():
             return
         self._in_head = False

@@ -24,20 +24,26 @@ from mnemesh.local_days import NOW_HEADER
 from node.access.authority import NO_CREDENTIAL, OPEN, SCRAPER, Authority, Credential
 from node.access.refusals import TooManyConnections, Unauthenticated
 from node.admin.operations.status import metrics
-from node.api import inputs, problems
-from node.api.inputs import Nothing, parse, parse_json, parse_query, stated_now
+from node.api import problems
+from node.api.inputs import Nothing, as_utf8, parse, parse_json, parse_query, stated_now
 from node.api.operation import Call
 from node.api.problems import BodyTooLarge, BodyTooSlow, WrongMediaType
 from node.api.results import encode
 from node.api.route import JSON, MAX_BODY, NDJSON, Reply
 from node.http.routes import ServedRoute
+from node.json_limits import (
+    MAX_BULK_ELEMENTS,
+    MAX_ELEMENTS,
+    too_deep,
+    too_many_elements,
+    too_many_values,
+)
 from node.memory.operations.transfer import MAX_LINES
 from node.services import Services
 from node.validation import printable_name
 from storage.errors import InvalidInput, MnemeshError
 from storage.postgres.asyncio_thread import AsyncioThread
 
-MAX_IMPORT_ELEMENTS: Final = 100 * MAX_LINES  # replaces `inputs.MAX_ELEMENTS` for imports
 MAX_EMPTY: Final = 1024
 """Maximum body bytes for a route that takes no body."""
 BODY_S: Final = 60.0
@@ -252,7 +258,7 @@ async def _refuse_fields(request: Request) -> None:
 def parse_lines(raw: bytes) -> dict[int, dict[str, Any] | InvalidInput]:
     """Parse JSON Lines into objects or errors by line number, from 1; skips blank lines.
 
-    Raises BodyTooLarge for more than MAX_LINES or MAX_IMPORT_ELEMENTS.
+    Raises BodyTooLarge for more than MAX_LINES, or too many elements.
     """
     lines: dict[int, bytes] = {}
     number = 1
@@ -263,7 +269,7 @@ def parse_lines(raw: bytes) -> dict[int, dict[str, Any] | InvalidInput]:
         number = number + raw.count(b"\n", start, line.start())
         start = line.end()
         lines[number] = line[0]
-    _check_elements(lines.values(), MAX_IMPORT_ELEMENTS)
+    _check_elements(lines.values(), MAX_BULK_ELEMENTS)
     found: dict[int, dict[str, Any] | InvalidInput] = {}
     for number, text in lines.items():
         try:
@@ -273,9 +279,21 @@ def parse_lines(raw: bytes) -> dict[int, dict[str, Any] | InvalidInput]:
     return found
 
 
-def _check_elements(texts: Iterable[bytes], limit: int) -> None:
-    if inputs.exceeds_elements(texts, limit):
-        raise BodyTooLarge(f"the body has more than {limit} objects, arrays and strings")
+def _check_elements(texts: Iterable[bytes], most: int) -> None:
+    if problem := too_many_elements([*map(as_utf8, texts)], most):
+        raise BodyTooLarge(f"the body {problem}")
+
+
+def check_for_sdk(raw: bytes, most_values: int) -> None:
+    """Refuse a body that the SDK of MCP or A2A would take long over, on the event loop.
+
+    Raises BodyTooLarge or InvalidInput.
+    """
+    text = as_utf8(raw)
+    if problem := too_many_values(text, most_values):
+        raise BodyTooLarge(f"the body {problem}")
+    if problem := too_deep(text):
+        raise InvalidInput(f"the body {problem}")
 
 
 async def read_body(request: Request, wanted: str, limit: int) -> bytes:
@@ -288,7 +306,7 @@ async def read_body(request: Request, wanted: str, limit: int) -> bytes:
         raise BodyTooLarge(f"the body exceeds {limit} bytes")
     raw = await read_raw(request, limit)
     if wanted != NDJSON and len(raw) > SMALL_BODY:
-        _check_elements([raw], MAX_IMPORT_ELEMENTS if limit > MAX_BODY else inputs.MAX_ELEMENTS)
+        _check_elements([raw], MAX_BULK_ELEMENTS if limit > MAX_BODY else MAX_ELEMENTS)
     return raw
 
 

@@ -29,6 +29,7 @@ from node.http.endpoint import (
     ClientGone,
     InFlightRequests,
     announced_size,
+    check_for_sdk,
     identify,
     read_body,
     refusal,
@@ -43,6 +44,8 @@ from node.services import Services
 from storage.errors import InvalidInput
 
 PATH: Final = "/mcp"
+MAX_VALUES: Final = 50_000
+"""Maximum JSON values per body; the SDK copies and validates each several times."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -79,6 +82,7 @@ def mcp_endpoint(
             # Wait until the budget for request bodies has room for this Content-Length.
             async with in_flight.room(credential, announced_size(request, MAX_BODY)):
                 raw = await read_body(request, JSON, MAX_BODY)
+                check_for_sdk(raw, MAX_VALUES)
                 call = ToolCall(
                     services,
                     authority,
@@ -121,7 +125,7 @@ def _rpc_error(raw: bytes, text: str) -> Response:
     """A JSON-RPC error for a request's body. MCP clients hide the text of an HTTP error."""
     try:
         request_id = msgspec.json.decode(raw, type=_Numbered).id
-    except (ValueError, RecursionError):  # a notification, or no message at all
+    except ValueError:  # a notification, or no message at all
         request_id = None
     body = {"jsonrpc": "2.0", "id": request_id, "error": {"code": INTERNAL_ERROR, "message": text}}
     return Response(encode(body), 400 if request_id is None else 200, media_type=JSON)

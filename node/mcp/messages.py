@@ -26,6 +26,9 @@ PARSE_ERROR: Final = -32700
 INVALID_REQUEST: Final = -32600
 INVALID_PARAMS: Final = -32602
 INTERNAL_ERROR: Final = -32603
+MAX_BATCH: Final = 100
+"""Messages in a batch."""
+LONG_BATCH: Final = f"the batch has more than the limit of {MAX_BATCH} messages"
 TEXT_ONLY_HOSTS: Final = ("claude-code", "codex-mcp-client")
 """Hosts that would give their model the structured fields, which are many times as long as the
 text: Claude Code in place of the text, and Codex beside it."""

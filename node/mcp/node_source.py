@@ -20,7 +20,7 @@ from starlette.responses import Response
 from starlette.types import Message, Scope
 
 from node.api.route import JSON, MAX_BODY
-from node.http.endpoint import replayed
+from node.http.endpoint import json_response, replayed
 from node.mcp import messages
 from node.mcp.arguments import with_host
 from node.mcp.audience import audience
@@ -38,8 +38,6 @@ from node.version import VERSION
 
 MEMORY_URI_PREFIX: Final = MEMORY_URI_TEMPLATE.removesuffix("{id}")
 ENTITY_URI_PREFIX: Final = ENTITY_URI_TEMPLATE.removesuffix("{name}")
-MAX_BATCH: Final = 100
-"""Messages in a batch."""
 _BATCH_VERSION: Final = "2025-03-26"
 _TOOLS: Final = {each.name: each for each in TOOLS}
 
@@ -151,7 +149,10 @@ def _server(source: NodeSource) -> Server[Any]:
 async def respond(source: NodeSource, scope: Scope, raw: bytes) -> Response:
     """The response to a request with this body, which has one message or a batch."""
     batch = _batch_in(scope, raw)
-    if not 0 < len(batch) <= MAX_BATCH:  # the SDK refuses an empty or larger one
+    if len(batch) > messages.MAX_BATCH:
+        error = {"code": messages.INVALID_REQUEST, "message": messages.LONG_BATCH}
+        return json_response({"jsonrpc": "2.0", "id": None, "error": error}, 400)
+    if not batch:  # the SDK refuses an empty one
         return await _respond_to_message(source, scope, raw)
     bodies = []
     for message in batch:
@@ -171,7 +172,7 @@ def _batch_in(scope: Scope, raw: bytes) -> list[msgspec.Raw]:
         return []
     try:
         return msgspec.json.decode(raw, type=list[msgspec.Raw])
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError:
         return []
 
 

@@ -16,12 +16,21 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from node.mcp.messages import INVALID_PARAMS, INVALID_REQUEST, PARSE_ERROR, Json
+from node.json_limits import too_deep, too_many_elements
+from node.mcp.messages import (
+    INVALID_PARAMS,
+    INVALID_REQUEST,
+    LONG_BATCH,
+    MAX_BATCH,
+    PARSE_ERROR,
+    Json,
+)
 
 RequestId: TypeAlias = int | float | str
 Respond: TypeAlias = Callable[[str, Json], Json]
 """Gives the `result` or the `error` for a method and its parameters; any thread may call it."""
 
+MAX_LINE_BYTES: Final = 16 << 20
 _SLOW_METHODS: Final = ("tools/call", "resources/read", "prompts/get")
 """They wait for the node, so they run in threads of their own."""
 
@@ -43,17 +52,30 @@ class StdioTransport:
 
     def run(self) -> None:
         """Serve until the host closes standard input; calls that still run are then abandoned."""
-        for line in sys.stdin.buffer:
-            if line.strip():
+        stream = sys.stdin.buffer
+        while line := stream.readline(MAX_LINE_BYTES + 1):
+            if len(line.removesuffix(b"\n")) > MAX_LINE_BYTES:
+                self._refuse(f"the line is longer than the limit of {MAX_LINE_BYTES >> 20} MiB")
+                while line and not line.endswith(b"\n"):
+                    line = stream.readline(MAX_LINE_BYTES)
+            elif problem := too_many_elements([line]) or too_deep(line):
+                self._refuse(f"the line {problem}")
+            elif line.strip():
                 self._receive(line)
+
+    def _refuse(self, reason: str) -> None:
+        self._write(_error(None, INVALID_REQUEST, f"Invalid request: {reason}"))
 
     def _receive(self, line: bytes) -> None:
         try:
             content = json.loads(line.decode())
-        except (ValueError, RecursionError):
+        except ValueError:
             self._write(_error(None, PARSE_ERROR, "Parse error: the line is not JSON in UTF-8"))
             return
         is_batch = isinstance(content, list) and len(content) > 0
+        if is_batch and len(content) > MAX_BATCH:
+            self._refuse(LONG_BATCH)
+            return
         accepted = [self._accept(each) for each in (content if is_batch else [content])]
         requests = [each for each in accepted if isinstance(each, _Request)]
         errors = [each for each in accepted if isinstance(each, dict)]

@@ -114,7 +114,7 @@ def read_call(raw: bytes) -> CallRequest | None:
     """Decode a `tools/call` request for a known tool; None for any other body."""
     try:
         request = msgspec.json.decode(raw, type=CallRequest)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError:
         return None
     return request if request.params.name in HANDLERS else None
 

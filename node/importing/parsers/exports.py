@@ -18,7 +18,7 @@ from node.importing.parsers.assistants import (
     open_webui,
 )
 from node.importing.parsers.piece import Fault, Piece, ReadResult, Skipped, SourceFile
-from node.text_files import MIB, TextError, check_depth, parse_json, too_large
+from node.text_files import MIB, TextError, check_json, parse_json, too_large
 
 MAX_BYTES: Final = 64 * MIB
 """A larger file must be a list, which is then parsed one element at a time."""
@@ -102,7 +102,7 @@ def _elements(stream: IO[str]) -> Iterator[Any]:
         if text.startswith("]", start):
             return
         try:
-            element, start = decoder.raw_decode(text, start)
+            element, end = decoder.raw_decode(text, start)
         except ValueError:  # probably cut off by the end of the buffer
             text = text[start:]
             start = 0
@@ -114,5 +114,6 @@ def _elements(stream: IO[str]) -> Iterator[Any]:
                 raise TextError("is not JSON: the list is damaged or truncated") from None
             text += more
         else:
-            check_depth(element)
+            check_json(text[start:end])
+            start = end
             yield element

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Annotated, Any, Final, Literal, NamedTuple, TypeAlias
 
 from msgspec import UNSET, UnsetType, structs
-from pydantic import BeforeValidator, Field
+from pydantic import BeforeValidator, FailFast, Field
 
 from mnemesh.local_days import read_iso
 from node.access.refusals import AccessDenied
@@ -211,7 +211,7 @@ class ImportLine(MemoryInput):
     superseded_at: Timestamp = None
     corrects: Ids | None = None
     related: RelatedRows | None = None  # its history and sources, as `export` writes them
-    related_parts: list[RelatedPart] | None = None
+    related_parts: Annotated[list[RelatedPart], FailFast()] | None = None
     version: Version | None = None
     former_ids: Ids | None = None  # read for a memory with a user or with `corrected_by`
     corrected_by: Id | None = None
@@ -226,7 +226,8 @@ class ImportLine(MemoryInput):
     # A memory with one of these source ids is updated, whatever its speaker, scope and visibility.
     previous_source_ids: Annotated[list[Label], Field(max_length=8)] | None = None
     # The next four apply to a line with `previous_source_ids`, which comes from a file.
-    file_tags: list[Label] | None = None  # the first of `tags`; removed when the file drops them
+    # The first of `tags`; removed when the file drops them.
+    file_tags: Annotated[list[Label], FailFast()] | None = None
     local_time: ImportedLocalTime | None = None
     worded_at: Timestamp = None  # its `created_at`, if its text is new or has changed
     keeps_past: bool = (

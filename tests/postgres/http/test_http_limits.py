@@ -100,17 +100,26 @@ async def test_what_never_ends_is_cut_off_by_its_length(
 
 
 @pytest.mark.parametrize(
-    ("headers", "status"),
-    [(b"q:\r\n" * 98, b"200"), (b"q:\r\n" * 99, b"400"), (b"q: %b\r\n" % (b"a" * 2_000), b"400")],
+    ("headers", "status", "ending"),
+    [
+        (b"q:\r\n" * 98, b"200", b"}"),
+        (b"q:\r\n" * 99, b"400", b"the limit of 100 headers"),
+        (b"q: %b\r\n" % (b"a" * 2_000), b"400", b"the limit of 2,000 bytes"),
+    ],
     ids=["100 headers", "101 headers", "long"],
 )
 async def test_the_headers_of_one_read_are_limited(
-    door: tuple[str, int], monkeypatch: pytest.MonkeyPatch, headers: bytes, status: bytes
+    door: tuple[str, int],
+    monkeypatch: pytest.MonkeyPatch,
+    headers: bytes,
+    status: bytes,
+    ending: bytes,
 ) -> None:
     monkeypatch.setattr(connections, "MAX_HEAD", 2_000)
     stream = await trio.open_tcp_stream(*door)
     await stream.send_all(HEALTH[:-2] + headers + b"Connection: close\r\n\r\n")
-    assert (await until_closed(stream))[9:12] == status
+    response = await until_closed(stream)
+    assert (response[9:12], response[-len(ending) :]) == (status, ending)
 
 
 async def test_the_first_read_of_an_unfinished_head_counts_for_its_length(
@@ -120,7 +129,7 @@ async def test_the_first_read_of_an_unfinished_head_counts_for_its_length(
     monkeypatch.setattr(connections, "HEAD_S", 600.0)  # no timeout ends the connection instead
     stream = await trio.open_tcp_stream(*door)
     await stream.send_all(HEALTH[:-2] + b"q: " + b"a" * 2_000)
-    assert await until_closed(stream) == b""
+    assert (await until_closed(stream)).endswith(b"exceed the limit of 2,000 bytes")
 
 
 async def test_a_body_behind_its_answer_is_not_read_for_long(
@@ -365,10 +374,28 @@ def test_lines_above_the_limit_are_refused_without_a_copy_of_each() -> None:
 async def test_a_body_of_too_many_elements_is_refused(
     edge: Edge, path: str, media: str, limit: int
 ) -> None:
-    raw = b"[" + b"{}," * limit + b"0]"
+    raw = b"[" + b"{}, " * limit + b"{}," * 9 + b"0]"
     refused = await edge.request("POST", path, content=raw, headers={"Content-Type": media})
-    expected = f"the body has more than {limit} objects, arrays and strings"
+    expected = (
+        f"the body has more than {limit:,} objects, arrays and strings, the limit for its size"
+    )
     assert (refused.status_code, refused.json()["error"]) == (413, expected)
+
+
+@pytest.mark.parametrize(
+    ("path", "raw", "limit"),
+    [
+        ("/api/memory/remember", b"[" * 201, "200 levels"),
+        ("/mcp", b"[" * 201, "200 levels"),
+        ("/mcp", b"[%b1]" % (b"1," * 50_000), "50,000 JSON values"),
+    ],
+    ids=["deep", "deep for MCP", "numbers for MCP"],
+)
+async def test_a_refusal_of_json_names_the_limit(
+    edge: Edge, path: str, raw: bytes, limit: str
+) -> None:
+    refused = await edge.request("POST", path, content=raw, headers=JSON)
+    assert refused.json()["error"].endswith(f"the limit of {limit}")
 
 
 async def test_a_large_import_is_parsed_outside_the_event_loop(

@@ -62,7 +62,6 @@ def host(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Iterator[Any
     ("message", "expected"),
     [
         ('{"jsonrpc": "2.0", "id": 6, "method": ', (None, -32700)),
-        pytest.param("[" * 100_000, (None, -32700), id="nested"),
         (7, (None, -32600)),
         ([], (None, -32600)),
         (request(None), (None, -32600)),
@@ -82,6 +81,21 @@ def host(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Iterator[Any
 )
 def test_every_request_on_standard_input_is_answered(host, message, expected) -> None:
     assert next(host(message)) == expected
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        json.dumps(request(2, params={"a": "x" * (16 << 20)})),
+        json.dumps(request(2, params={"a": [[]] * 250_000})),
+        "[" * 201,
+        json.dumps([request(2)] * 101),
+    ],
+    ids=["long", "many elements", "nested", "long batch"],
+)
+def test_a_line_beyond_a_limit_is_refused_once_and_the_next_is_served(host, line: str) -> None:
+    answers = host(line, request(1))
+    assert [next(answers), next(answers)] == [(None, -32600), (1, None)]
 
 
 def test_notifications_responses_and_blank_lines_get_no_answer(host) -> None:

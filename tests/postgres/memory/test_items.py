@@ -306,8 +306,8 @@ async def test_a_held_item_keeps_its_value_and_a_quota_counts_it(port: Port) -> 
 
 async def test_the_port_refuses_values_of_too_many_elements(port: Port) -> None:
     async with port.client() as client:
-        with pytest.raises(Refused, match="more than 1000000 objects, arrays and strings"):
-            await client.put_item("notes", "a", {"a": [""] * 1_000_000})
+        with pytest.raises(Refused, match="more than 1,000,000 objects, arrays and strings"):
+            await client.put_item("notes", "a", {"a": ["x"] * 1_000_000})
 
 
 async def test_an_erasure_takes_all_items(port: Port) -> None:

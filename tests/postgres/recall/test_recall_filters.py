@@ -408,7 +408,7 @@ async def test_each_filter_works_in_a_body_and_in_a_query_string(
         ({"importance_min": 7}, "importance_min must be at most 1, not 7"),
         ({"pinned": "maybe"}, 'pinned must be true or false, not "maybe"'),
         ({"visibility": "archived"}, 'visibility must be global or private, not "archived"'),
-        ({"tags": ["t"] * 65}, "tags has more than 64 values"),
+        ({"tags": ["t"] * 65}, "tags has more than 64 items"),
         ({"who": "a\x00"}, "who contains a character that cannot be stored"),
     ],
 )

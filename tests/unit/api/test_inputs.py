@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from types import MappingProxyType
@@ -12,10 +13,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic_core import PydanticCustomError
 
-from node.api.inputs import exceeds_elements, parse, parse_json, parse_query
+from node.api.inputs import adapter, parse, parse_json, parse_query
+from node.api.table import OPERATIONS
 from node.memory.operations.reads import GetManyInput, ListInput, read_cursor, write_cursor
 from node.memory.operations.writes import BatchInput, MemoryInput, RememberInput
-from node.search.operations.recall import SearchQuery
+from node.search.operations.recall import RecallInput, SearchQuery
 from storage.errors import InvalidInput
 from storage.model import SortKey
 
@@ -93,7 +95,7 @@ def test_a_number_in_a_query_is_moved_into_its_bounds(text: str, limit: int) -> 
 
 @pytest.mark.parametrize(
     "raw",
-    [b"{", b"nul", b"\xff", b'{"a": NaN}', b'{"a": 1e', b"[" * 100_000, b"1" * 5000],
+    [b"{", b"nul", b"\xff", b'{"a": NaN}', b'{"a": 1e', b"1" * 5000],
 )
 def test_a_body_that_is_no_json_is_refused(raw: bytes) -> None:
     with pytest.raises(InvalidInput, match="the body is not valid JSON"):
@@ -105,18 +107,33 @@ def test_a_body_without_an_object_is_an_empty_one(raw: bytes) -> None:
     assert parse_json(raw) == {}
 
 
-@pytest.mark.parametrize(
-    ("texts", "count"),
-    [
-        ([b'{"a": [[], {}, "b"]}'], 6),
-        ([b"[0.5, 1, null, true]"], 1),
-        ([rb'["[{ \" [{", "\\", []]'], 4),
-        ([b'"', b"[[], []]"], 3),
-        (['["\u2200", [], []]'.encode("utf-16")], 4),
-    ],
-)
-def test_objects_arrays_and_strings_are_counted(texts: list[bytes], count: int) -> None:
-    assert [exceeds_elements(texts, limit) for limit in (count - 1, count)] == [True, False]
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_a_body_may_be_nested_200_levels_deep(encoding: str) -> None:
+    assert parse_json(("[" * 200 + '"\u2200["' + "]" * 200).encode(encoding)) == {}
+    with pytest.raises(InvalidInput, match="the body is nested deeper than the limit of 200"):
+        parse_json(('["\u2200",' + "[" * 200 + "]" * 201).encode(encoding))
+
+
+@pytest.mark.parametrize("tags", [[1] * 100_000, "a," * 100_000], ids=["numbers", "text"])
+def test_too_many_tags_are_refused_before_each_is_checked(tags: object) -> None:
+    with pytest.raises(InvalidInput, match=r"^tags has more than 64 items$"):
+        parse(RememberInput, {"content": "x", "tags": tags})
+
+
+def test_no_list_of_an_input_gets_an_error_for_each_of_any_number_of_items() -> None:
+    def unbounded(schema: Any, name: str) -> Iterator[str]:
+        if isinstance(schema, dict):
+            item = schema.get("items_schema") or schema.get("values_schema")
+            is_bounded = "max_length" in schema or schema.get("fail_fast")
+            if schema.get("type") in ("list", "dict") and item != {"type": "any"}:
+                yield from () if is_bounded else (name,)
+            name = schema["name"] if schema.get("type") == "dataclass-field" else name
+            schema = [part for key, part in schema.items() if key != "metadata"]
+        for part in schema if isinstance(schema, list) else ():
+            yield from unbounded(part, name)
+
+    schemas = [adapter(each.input_type).core_schema for each in OPERATIONS.values()]
+    assert set(unbounded(schemas, "")) == {"lines"}  # counted before they are parsed
 
 
 PIECES = ("a", "é", " ", "\n", "\x00", "\ud800", "`", "<think>", "\n</think>\n", "<thinking>")
@@ -175,7 +192,12 @@ def test_any_cursor_is_read_or_refused_by_name(text: str) -> None:
     [
         (GetManyInput, {"ids": [0] * 201}, "ids has more than 200 items"),
         (BatchInput, {"memories": [0] * 501}, "memories has more than 500 items"),
-        (ListInput, dict.fromkeys(map(str, range(1_001))), "more than 1000 fields are invalid"),
+        (ListInput, dict.fromkeys(map(str, range(1_001))), "the body has more than 1000 fields"),
+        (
+            RecallInput,
+            {"query": "a", "filters": dict.fromkeys(map(str, range(1_001)))},
+            "filters has more than 1000 fields",
+        ),
         (
             ListInput,
             {"importance_min": 10**400},

@@ -16,7 +16,7 @@ from node.cli.node_api import Api, Node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.sharing import given_path, offer_sharing, project_share, share_option, sharing_lines
 from node.cli.terminal import memory_count, print_json, print_lines, print_pairs, safe, table
-from node.text_files import decode
+from node.text_files import TextError, decode, parse_json, read_whole
 
 MAX_CERTIFICATE: Final = 16_384  # bytes
 MAX_INVITATION: Final = 2 << 20  # bytes
@@ -176,15 +176,15 @@ def read_invitation(source: str) -> dict[str, Any]:
     """
     try:
         if source == "-":
-            raw = sys.stdin.buffer.read(MAX_INVITATION)
+            raw = read_whole(sys.stdin.buffer, MAX_INVITATION)
         else:
             with Path(source).open("rb") as file:
-                raw = file.read(MAX_INVITATION)
-        value = json.loads(decode(raw))
+                raw = read_whole(file, MAX_INVITATION)
+        value = parse_json(decode(raw))
     except OSError as error:
         raise Failure(f"{source}: {error.strerror}") from error
-    except (ValueError, RecursionError) as error:
-        raise Failure(f"{source}: not an invitation") from error
+    except TextError as error:
+        raise Failure(f"{source}: not an invitation: it {error}") from error
     if isinstance(value, dict) and isinstance(value.get("invitation"), dict):
         value = value["invitation"]
     if not isinstance(value, dict):

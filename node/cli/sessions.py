@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from datetime import datetime
 from textwrap import shorten
 from typing import IO, Any, Final, Literal, cast
@@ -20,6 +19,10 @@ from node.cli.terminal import age, memory_count, one_line, print_json, print_pai
 from node.cli.times import local_now
 from node.cli.user_options import GENERAL_HELP, general_option
 from node.sessions.outcome_text import outcome_text
+from node.text_files import TextError, decode, parse_json, read_whole
+
+MAX_FILE_BYTES: Final = 16 << 20
+"""Of the messages to append, which are sent in one request."""
 
 
 def _echo_lines(text: str, indent: str = "") -> None:
@@ -180,9 +183,9 @@ def append(
       cat history.json | mnemesh session append chat-7
     """
     try:
-        messages = json.load(file)
-    except ValueError as error:
-        raise Failure(f"the messages are not valid JSON: {error}") from error
+        messages = parse_json(decode(read_whole(file, MAX_FILE_BYTES)))
+    except TextError as error:
+        raise Failure(f"the list of messages {error}") from error
     answer = node.call_long(
         Api.append_turns,
         session=key,

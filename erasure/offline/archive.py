@@ -57,7 +57,7 @@ def unpack(path: Path, target: Path) -> list[Path]:
     """Write the documents below `target`; returns the evidence folders. Raises BadArchive."""
     try:
         if path.stat().st_size > MAX_ARCHIVE_BYTES:
-            raise BadArchive("is too large")
+            raise BadArchive(f"is larger than the limit of {MAX_ARCHIVE_BYTES >> 30} GiB")
         with zipfile.ZipFile(path) as archive:
             folders = _folders_of_documents(archive)
             for entry in folders:
@@ -78,8 +78,10 @@ def _folders_of_documents(archive: zipfile.ZipFile) -> dict[zipfile.ZipInfo, str
     }
     if not found:
         raise BadArchive("contains no certificate")
-    if len(found) > MAX_DOCUMENTS or sum(each.file_size for each in found) > MAX_ARCHIVE_BYTES:
-        raise BadArchive("is too large")
+    if len(found) > MAX_DOCUMENTS:
+        raise BadArchive(f"contains more than the limit of {MAX_DOCUMENTS:,} documents")
+    if sum(each.file_size for each in found) > MAX_ARCHIVE_BYTES:
+        raise BadArchive(f"unpacks to more than the limit of {MAX_ARCHIVE_BYTES >> 30} GiB")
     # Only for these methods does `zipfile` limit how much one read unpacks.
     if any(each.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in found):
         raise BadArchive("is compressed with another method than deflate")

@@ -27,6 +27,7 @@ from node.admin import keyring_start
 from node.admin.encrypted_backup import SEALED_FILES, SEALED_TABLES, write_files
 from node.config.load import Config
 from node.process.workspace import Workspace
+from node.text_files import TextError, read_whole
 from node.version import VERSION, commit
 from storage.backups import binding
 from storage.backups.keyring import Begun, Keyring, KeyringRefused, open_keyring
@@ -47,6 +48,7 @@ from storage.rows.mesh import registry
 
 FORMAT: Final = 1  # version of the manifest
 KEYRING_FORMAT: Final = 2  # of a node with a keyring
+MAX_MANIFEST_BYTES: Final = 64 << 20
 MANIFEST: Final = "manifest.json"
 DUMP: Final = "database.dump"
 FILES: Final = "workspace"
@@ -213,13 +215,16 @@ def read_manifest(folder: Path) -> Manifest:
     """The manifest, without a check of the other files. Blocking; raises BackupRefused."""
     file = folder / MANIFEST
     try:
-        text = file.read_bytes()
+        with file.open("rb") as stream:
+            text = read_whole(stream, MAX_MANIFEST_BYTES)
         manifest = msgspec.json.decode(text, type=Manifest)
         if manifest.format == KEYRING_FORMAT:
             manifest = msgspec.json.decode(text, type=KeyringManifest)
     except FileNotFoundError:
         raise BackupRefused(f"{folder} is not a backup: it has no {MANIFEST}") from None
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+    except TextError as error:
+        raise BackupRefused(f"{file} {error}") from error
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise BackupRefused(f"{file} is damaged") from error
     if manifest.format > KEYRING_FORMAT:
         raise BackupRefused(

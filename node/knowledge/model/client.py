@@ -34,6 +34,7 @@ from node.knowledge.model.errors import (
     UnexplainedRefusal,
 )
 from node.knowledge.model.prompt import Task
+from node.text_files import too_large
 from storage.errors import StartRefused, Unavailable
 
 SECTION: Final = "language_model"
@@ -295,6 +296,8 @@ def _refusal(status: int, complaint: bytes, sent: bytes) -> Unavailable:
 
 
 def _completion(body: bytes, limit: int) -> Completion:
+    if len(body) > MAX_RESPONSE:
+        raise BadAnswer(f"the language model's response {too_large(MAX_RESPONSE)}")
     try:
         found = json.loads(body)
         choice = found["choices"][0]

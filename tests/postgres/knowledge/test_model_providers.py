@@ -69,6 +69,7 @@ async def test_errors_name_their_cause(edge: Edge, chat: ChatServer) -> None:
         (Status(400, "The prompt is longer than the maximum model length"), "longer context"),
         (Status(400, "The model is enabled only for api versions 2024-12-01"), "api-version"),
         (Choice({}, "content_filter"), "refused to answer"),
+        (Choice({"content": "x" * (2 << 20)}, "stop"), "the limit of 2 MiB"),
     ]
     for answer, cause in causes:
         assert cause in (await extract(edge, chat, answer)).text

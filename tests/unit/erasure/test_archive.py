@@ -71,7 +71,7 @@ def test_sizes_are_checked_before_unpacking(tmp_path: Path) -> None:
     with zipfile.ZipFile(tmp_path / "large.zip", "w") as large:
         large.writestr("log.jsonl", b"")
         large.getinfo("log.jsonl").file_size = archive.MAX_ARCHIVE_BYTES + 1
-    with pytest.raises(archive.BadArchive, match="too large"):
+    with pytest.raises(archive.BadArchive, match="the limit of 1 GiB"):
         archive.unpack(tmp_path / "large.zip", tmp_path)
 
 

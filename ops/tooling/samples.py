@@ -15,6 +15,7 @@ from zipfile import ZipFile
 
 Texts = Sequence[str]
 TIME: Final = "2024-03-15T10:00:00Z"
+_SECONDS: Final = 1_710_496_800  # TIME, since 1970
 _PACKAGE: Final = "http://schemas.openxmlformats.org/package/2006"
 _OFFICE: Final = "http://schemas.openxmlformats.org/officeDocument/2006/relationships"
 _TYPE: Final = "application/vnd.openxmlformats-officedocument"
@@ -83,6 +84,90 @@ def chatgpt(texts: Texts) -> str:
         for n, text in enumerate(texts)
     }
     return json.dumps([{"id": "c", "title": "Sample", "mapping": nodes}])
+
+
+def _messages(texts: Texts, role: str, text: str, **others: Any) -> list[dict[str, Any]]:
+    """A chat whose messages have their speaker and their text in the fields of these names."""
+    return [
+        {"id": f"message-{n}", "uuid": f"u{n}", role: _role(n), text: each} | others
+        for n, each in enumerate(texts)
+    ]
+
+
+def claude(texts: Texts) -> Any:
+    """The last text is a page that Claude wrote."""
+    page = {"id": "a", "type": "text/html", "title": "Page", "content": f"<p>{texts[-1]}"}
+    call = {"type": "tool_use", "name": "artifacts", "input": page}
+    said = _messages(texts[:-1], "sender", "text", created_at=TIME)
+    return [{"uuid": "c", "chat_messages": [*said, {"sender": "assistant", "content": [call]}]}]
+
+
+def claude_memory(texts: Texts) -> Any:
+    files = [{"path": "/a.md", "content": f"---\nlayout: a\n---\n{texts[-1]}", "updated_at": TIME}]
+    summary = "".join(f"**Part {n}**\n\n{text}\n\n" for n, text in enumerate(texts[:-1]))
+    return [{"account_uuid": "a", "conversations_memory": summary, "memory_files": files}]
+
+
+def gemini(texts: Texts) -> Any:
+    return [
+        {"header": "Gemini Apps", "title": f"Prompted {asked}", "time": TIME}
+        | {"safeHtmlItem": [{"html": f"<p>{answer}</p>"} for answer in answers]}
+        for asked, *answers in reversed([*_groups(texts, 2)])
+    ]
+
+
+def grok(texts: Texts) -> Any:
+    said = _messages(texts, "sender", "message", create_time=TIME)
+    responses = [{"response": each | {"_id": each["id"]}} for each in said]
+    return {"conversations": [{"conversation": {"id": "c"}, "responses": responses}]}
+
+
+def open_webui(texts: Texts) -> Any:
+    said = _messages(texts, "role", "content", timestamp=_SECONDS)
+    return [{"id": "c", "title": "Sample", "chat": {"messages": said}}]
+
+
+def telegram(texts: Texts) -> Any:
+    said = _messages(texts, "from", "text", type="message", date_unixtime=str(_SECONDS))
+    return {"name": "Sample", "type": "personal_chat", "id": 1, "messages": said}
+
+
+def slack(texts: Texts) -> Any:
+    return [
+        {"type": "message", "user": "U1", "ts": f"{_SECONDS + n}.000100", "text": text}
+        for n, text in enumerate(texts)
+    ]
+
+
+def messenger(texts: Texts) -> Any:
+    said = _messages(texts, "sender_name", "content", timestamp_ms=_SECONDS * 1_000)
+    return {"participants": [], "thread_path": "inbox/ann", "messages": said[::-1]}
+
+
+def letta(texts: Texts) -> Any:
+    """A block, a passage, and a chat."""
+    agent = {
+        "name": "sample",
+        "block_ids": ["block-0"],
+        "archival_memory": [{"text": text, "created_at": TIME} for text in texts[1:2]],
+        "messages": _messages(texts[2:], "role", "content", created_at=TIME),
+    }
+    return {"agents": [agent], "blocks": [{"id": "block-0", "label": "human", "value": texts[0]}]}
+
+
+def zep(texts: Texts) -> Any:
+    """A fact, an entity, and a thread."""
+    said = [{"uuid": f"u{n}", "role": _role(n), "content": x} for n, x in enumerate(texts[2:])]
+    return {
+        "user_id": "ann",
+        "edges": [{"uuid": "e", "fact": texts[0], "valid_at": TIME}],
+        "nodes": [{"uuid": "n", "name": "Gate", "summary": text} for text in texts[1:2]],
+        "threads": {"t": {"messages": said}},
+    }
+
+
+def _json(write: Callable[[Texts], Any]) -> Callable[[Texts], str]:
+    return lambda texts: json.dumps(write(texts))
 
 
 def archive(members: Mapping[str, str]) -> bytes:
@@ -210,6 +295,24 @@ WRITERS: Final[Mapping[str, Callable[[Texts], str | bytes]]] = {
     "talk.chat": _each(f"[{TIME}] ann: {{}}\n"),
     "_chat.txt": _each("15/03/2024, 10:00 - Ann: {}\n"),
     "conversations.json": chatgpt,
+    "claude.json": _json(claude),
+    "memories.json": _json(claude_memory),
+    "MyActivity.json": _json(gemini),
+    "prod-grok-backend.json": _json(grok),
+    "open-webui.json": _json(open_webui),
+    "result.json": _json(telegram),
+    "2024-03-15.json": _json(slack),
+    "message_1.json": _json(messenger),
+    "agent.af": _json(letta),
+    "zep.json": _json(zep),
+    "messages.html": _each(
+        '<div class="message" id="message{n}"><div class="body">'
+        '<div class="date" title="15.03.2024 10:00:00 UTC+01:00"></div>'
+        '<div class="from_name">Ann</div><div class="text">{}</div></div></div>',
+        '<div class="chat_page">',
+    ),
+    "chat.md": _each("[2024-03-15 10:00] Ann: {}\n"),
+    "margins.csv": _each("{n},{},,\n", "Number,Remark,,Legend\n0,None,,1 = best\n"),
     "mem0.json": lambda texts: json.dumps(
         {"results": [{"id": f"m{n}", "memory": text, "hash": "0"} for n, text in enumerate(texts)]}
     ),

@@ -8,7 +8,6 @@ markdownify is no substitute, because it changes what a page says. It moves the 
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -18,19 +17,12 @@ from urllib.parse import unquote
 from selectolax.lexbor import LexborHTMLParser, LexborNode, SelectolaxError
 
 from node.importing.parsers.grid import Cell
+from node.importing.parsers.html_tree import BLOCKS, LISTS, MAX_ELEMENTS
 from node.importing.parsers.outline import Outline, fenced, joined, lowered, raised, written
 from node.importing.parsers.piece import SourceFile
-from node.text_files import TextError
 
-MAX_DEPTH: Final = 1_000
-MAX_ELEMENTS: Final = 1_200_000
 _INVISIBLE: Final = frozenset(
     {"script", "style", "template", "noscript", "iframe", "datalist", "annotation", "rp", "head"}
-)
-_BLOCKS: Final = frozenset(
-    """address article aside body caption center dd details dialog div dl dt fieldset figcaption
-    figure footer form header hgroup hr legend main optgroup option p section summary tbody td
-    textarea tfoot th thead tr table""".split()  # noqa: SIM905
 )
 _SPACED: Final = frozenset({"button", "label", "svg", "text", "title", "desc", "mtd", "mn"})
 _SPANS: Final = ("span", "font", "small")
@@ -48,15 +40,6 @@ _MARKS: Final = {
     "samp": "`",
 }
 _HEADINGS: Final = {f"h{level}": level for level in range(1, 7)}
-_LISTS: Final = frozenset({"ul", "ol", "menu"})
-_VOID: Final = frozenset(
-    "area base br col embed hr img input link meta param source track wbr".split()  # noqa: SIM905
-)
-_SELF_ENDING: Final = frozenset({"p", "li", "dd", "dt", "tr", "td", "th", "option", "a"})
-_TAG: Final = re.compile(
-    r"<!--.*?(?:-->|\Z)|<(script|style)\b.*?(?:</\1|\Z)|<(/?)([a-z][^\s/<>]*+)([^<>]*+)",
-    re.DOTALL | re.IGNORECASE,
-)
 _RULE: Final = re.compile(r"/\*.*?(?:\*/|\Z)|([^{};/]*+)([{}])([^{}]*+(?=\}))?", re.DOTALL)
 _DECLARED: Final = re.compile(
     r"(?<![\w-])(display|visibility|text-decoration|vertical-align|top|float|(?:margin|padding)-left)"
@@ -73,41 +56,6 @@ _PAGE_NUMBER: Final = re.compile(
     re.IGNORECASE,
 )
 _Step: TypeAlias = Callable[[], None]
-
-
-def parse(markup: str) -> LexborHTMLParser:
-    """Parse a page as a browser does. Raises TextError beyond the limits."""
-    _check_limits(markup)
-    return LexborHTMLParser(markup.encode("utf-8", "replace"))
-
-
-def _check_limits(markup: str) -> None:
-    """Estimate the depth before parsing, which takes time in proportion to it for each tag."""
-    stack: list[str] = []
-    opened = Counter[str]()
-    elements = 0
-    for found in _TAG.finditer(markup):
-        _, is_end, name, rest = found.groups()
-        if name is None:
-            continue
-        name = name.lower()
-        if opened[name] and (is_end or (name in _SELF_ENDING and not _is_nested(name, stack))):
-            while (closed := stack.pop()) != name:
-                opened[closed] -= 1
-            opened[name] -= 1
-        elements += not is_end
-        if not is_end and name not in _VOID and (name in _BLOCKS or not rest.endswith("/")):
-            stack.append(name)
-            opened[name] += 1
-        if len(stack) > MAX_DEPTH:
-            raise TextError(f"is nested deeper than the limit of {MAX_DEPTH:,} elements")
-        if elements > MAX_ELEMENTS:
-            raise TextError(f"has more than the limit of {MAX_ELEMENTS:,} elements")
-
-
-def _is_nested(name: str, stack: list[str]) -> bool:
-    """Whether a new list or table was opened inside the innermost `name`."""
-    return next(each for each in reversed(stack) if each in (name, *_LISTS, "table", "dl")) != name
 
 
 def outline_of(page: LexborHTMLParser, file: SourceFile) -> Outline:
@@ -170,7 +118,7 @@ class _Converter:
             text = node.text()
             if text.strip():
                 self._file.note("left out: page numbers")
-            self._text.append(" " if tag in _BLOCKS or text != text.strip() else "")
+            self._text.append(" " if tag in BLOCKS or text != text.strip() else "")
             return False
         if tag == "a" and {"headerlink", "anchor"} & {*(given.get("class") or "").split()}:
             return any(map(str.isalnum, node.text()))  # not a permalink sign
@@ -247,17 +195,17 @@ class _Converter:
     def _enter_as(self, node: LexborNode, tag: str) -> _Step | None:
         if tag in _MARKS or tag in ("a", "sup", "sub", "rt", "q"):
             return self._enter_inline(node, tag)
-        is_structure = tag in _HEADINGS or tag in _LISTS or tag in ("li", "blockquote", "pre")
-        if tag in _SPACED or (self._flat and (is_structure or tag in _BLOCKS)):
+        is_structure = tag in _HEADINGS or tag in LISTS or tag in ("li", "blockquote", "pre")
+        if tag in _SPACED or (self._flat and (is_structure or tag in BLOCKS)):
             space = partial(self._space, " " if tag in _SPACED else "\n")
             space()
             return space
-        if not is_structure and tag not in _BLOCKS:
+        if not is_structure and tag not in BLOCKS:
             return None
         self._flush()
         if tag in _HEADINGS:
             return self._capture(partial(self._outline.heading, _HEADINGS[tag]))
-        if tag in _LISTS:
+        if tag in LISTS:
             step = -1 if "reversed" in node.attributes else 1
             first = 1 if step > 0 else sum(each.tag == "li" for each in node.iter())
             numbering = _integer(node, "start", first), step, node.attributes.get("type") or ""
@@ -278,19 +226,14 @@ class _Converter:
         elif tag == "table" and node.mem_id not in self._layout:
             self._rows = []
             return self._leave_table
+        elif tag in ("thead", "tbody", "tfoot") and self._rows is not None:
+            return partial(self._leave_rows, self._rows, len(self._rows))
         elif tag == "tr" and self._rows is not None:
             self._rows.append([])
         elif tag in ("td", "th") and self._rows:
             row = self._rows[-1]
             columns = _integer(node, "colspan", 1)
-            rows = _integer(node, "rowspan", 1)
-            if rows != 1:  # a span ends with its group of rows, and 0 means all of them
-                below = node.parent
-                count = 0
-                while below is not None and count < (rows or MAX_DEPTH):
-                    count += below.tag == "tr"
-                    below = below.next
-                rows = count
+            rows = _integer(node, "rowspan", 1) or MAX_ELEMENTS  # 0 means all of its group
             return self._capture(lambda text: row.append(Cell(text, columns, rows)))
         return self._flush
 
@@ -332,6 +275,13 @@ class _Converter:
     def _leave_quote(self) -> None:
         self._flush()
         self._quotes -= 1
+
+    def _leave_rows(self, rows: list[list[Cell]], first: int) -> None:
+        """End the spans of a group of rows with its last row."""
+        self._flush()
+        for number in range(first, len(rows)):
+            left = len(rows) - number
+            rows[number] = [x._replace(rows=left) if x.rows > left else x for x in rows[number]]
 
     def _leave_table(self) -> None:
         self._flush()
@@ -399,20 +349,23 @@ def _styles(page: LexborHTMLParser, file: SourceFile) -> dict[int, dict[str, str
         depth += {"{": 1, "}": -1, None: 0}[found[2]]
         if depth == 1 and found[2] == "{" and _DECLARED.search(found[3] or ""):
             rules.append((found[1].strip(), found[3]))
-    declared = []
     if rules and len(rules) * len(page.css("*")) > MAX_MATCHES:
         file.note("the style sheet is too large to apply, so text that it hides is included")
         rules = []
     # A selector with more classes and ids overrides one with fewer.
     rules.sort(key=lambda rule: len(re.findall(r"[.#\[]", rule[0].partition(",")[0])))
+    styles: dict[int, dict[str, str]] = {}
+
+    def declare(nodes: list[LexborNode], text: str) -> None:
+        properties = {name: value.strip() for name, value in _DECLARED.findall(text.lower())}
+        for node in nodes if properties else ():
+            styles.setdefault(node.mem_id, {}).update(properties)
+
     for selector, text in rules:
         with suppress(SelectolaxError):  # a browser, too, ignores a selector that it does not know
-            declared += [(node, text) for node in page.css(selector)]
-    declared += [(node, node.attributes["style"] or "") for node in page.css("[style]")]
-    styles: dict[int, dict[str, str]] = {}
-    for node, text in declared:
-        for name, value in _DECLARED.findall(text.lower()):
-            styles.setdefault(node.mem_id, {})[name] = value.strip()
+            declare(page.css(selector), text)
+    for node in page.css("[style]"):
+        declare([node], node.attributes["style"] or "")
     return styles
 
 

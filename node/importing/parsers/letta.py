@@ -104,11 +104,14 @@ def _parsed(text: str) -> dict[str, Any]:
 def _read(dump: dict[str, Any], file: SourceFile) -> Iterator[ReadResult]:
     """What the agents remember, and their chats."""
     agents = _objects(dump, "agents")
-    owners = {block: agent for agent in agents[::-1] for block in agent.get("block_ids") or ()}
-    main = agents[0] if agents else dump
+    owners: dict[Any, str] = {}
+    for agent in reversed(agents):
+        owners |= dict.fromkeys(agent.get("block_ids") or (), _identity(agent))
+    main = _identity(agents[0] if agents else dump)
     for holder in (dump, *agents):
+        own = _identity(holder)
         for block in _blocks(holder):
-            owner = owners.get(block.get("id"), main) if holder is dump else holder
+            owner = owners.get(block.get("id"), main) if holder is dump else own
             yield from _block(block, owner, file)
         yield from _passages(holder, file)
         if holder.get("agent_type") == "sleeptime_agent":
@@ -123,7 +126,7 @@ def _read(dump: dict[str, Any], file: SourceFile) -> Iterator[ReadResult]:
             file.note("left out: files of Letta's agents for which the dump has no text")
         text = each.get("content") or ""
         yield from read_document(
-            text, file, conversation=f"{_identity(main)} file {name}", about={}, title=name
+            text, file, conversation=f"{main} file {name}", about={}, title=name
         )
 
 
@@ -139,13 +142,11 @@ def _identity(agent: Mapping[str, Any]) -> str:
     return f"letta:{name} {created_at}" if name and created_at else f"#{name or 'agent'}"
 
 
-def _block(
-    block: Mapping[str, Any], agent: Mapping[str, Any], file: SourceFile
-) -> Iterator[ReadResult]:
+def _block(block: Mapping[str, Any], owner: str, file: SourceFile) -> Iterator[ReadResult]:
     return read_document(
         block["value"] or "",
         file,
-        conversation=_identity(agent),
+        conversation=owner,
         about={"who": "assistant", "time": first_of(block, ("updated_at", "created_at"))},
         title=block["label"] or "",
     )
@@ -196,7 +197,7 @@ def _chat(agent: Mapping[str, Any], file: SourceFile) -> Iterator[ReadResult]:
             about = {"who": "assistant", "time": _time(message)}
             key = f"summary {_time(message)}"
             yield from read_document(summary, file, conversation=conversation, about=about, key=key)
-    yield from turns([_said(each, agent) for each in messages], file, conversation, name)
+    yield from turns((_said(each, agent) for each in messages), file, conversation, name)
 
 
 def _summary(message: Mapping[str, Any]) -> str:

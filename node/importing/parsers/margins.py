@@ -37,7 +37,8 @@ def margins_of(rows: Rows) -> Margins:
 
     others = [block for block in blocks if not _reads_like_legend(rows, block)] or blocks
     table = max(others, key=lambda block: sum(len(block & used) for used in filled))
-    legends = [x for x in blocks if x not in others and not _is_column_of(table, x, rows)]
+    of_table = [at for at, used in enumerate(filled) if not table.isdisjoint(used)]
+    legends = [x for x in {*blocks} - {*others} if not _is_column_of(of_table, x, rows)]
     sparse = [block for block in blocks if height(block) * 2 <= height(table)]
     columns = frozenset[int]().union(*legends, *sparse, _remark_at_edge(rows, filled, table))
     return Margins(columns, frozenset[int]().union(*legends))
@@ -60,12 +61,11 @@ def _reads_like_legend(rows: Rows, block: frozenset[int]) -> bool:
     return entries * 2 > len(lines) and (lines[0].lower() == "key" or not has_name)
 
 
-def _is_column_of(table: frozenset[int], block: frozenset[int], rows: Rows) -> bool:
+def _is_column_of(of_table: Sequence[int], block: frozenset[int], rows: Rows) -> bool:
     """Whether cells follow the rows of a table: they skip some, or end with its last row."""
     own = [at for at, row in enumerate(rows) if text_in(row, block)]
     if _LEGEND_TITLE.fullmatch(text_in(rows[own[0]], block)):
         return False
-    of_table = [at for at, row in enumerate(rows) if text_in(row, table)]
     has_gaps = own[-1] - own[0] >= len(own)
     return has_gaps or (len(own) > 2 and own[-1] == of_table[-1] and len(own) > len(of_table) / 2)
 
@@ -97,7 +97,7 @@ def remarks_in_header(names: Sequence[str], used: Collection[int], margins: Marg
 
 def text_in(cells: Sequence[str], columns: Collection[int]) -> str:
     """The cells of a row in these columns, as one line."""
-    found = (cell.strip() for at, cell in enumerate(cells) if at in columns and cell.strip())
+    found = filter(None, (cells[at].strip() for at in sorted(columns) if at < len(cells)))
     return " ".join(cell for cell, _ in groupby(found))  # a merged cell is in each of its columns
 
 

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import re
+from array import array
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import pairwise
+from itertools import chain, islice
 from typing import Any, Final
 
-from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
 from mnemesh import private_text
 from node.importing.parsers import signal
 from node.importing.parsers.front_matter import read_front_matter
-from node.importing.parsers.piece import Fault, ReadResult, SourceFile
+from node.importing.parsers.markdown_tokens import outer_tokens, strip_markup
+from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.importing.parsers.splitter import (
     MAX_TITLE,
     Block,
@@ -31,14 +32,11 @@ WINDOW: Final = 20_000
 """Lines that are parsed at a time."""
 MAX_WINDOW: Final = 160_000
 """A single block with more lines is cut there."""
-_PARSER: Final = MarkdownIt("commonmark").enable("table").disable("inline")
-"""Parses blocks only, which halves the time; `_strip_markup` parses titles inline."""
 _ANCHOR: Final = re.compile(r"\{[#.:][^{}]*\}$")
 _TAGS: Final = re.compile(r"<!--.*?-->|(<!--.*)|</?[A-Za-z][\w-]*+(?:\s[^<>]*+)?/?>", re.DOTALL)
 """Comments and tags. Group 1 is a comment that is never closed, which counts as text."""
 _LINE_END: Final = re.compile(r"\n|\r(?!\n)")
 """Where the parser ends a line; notebook cells and HTML entities can have a bare `\\r`."""
-_ITEMS: Final = ("list_item_open", "tr_open")
 _KINDS: Final = {
     "fence": Kind.CODE,
     "code_block": Kind.CODE,
@@ -61,18 +59,18 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         yield Fault(":1", front.error)
     if front.is_refused:
         return
-    parts = [*parts_of(file.without_embedded(front.text), front.lines)]
     titles = (front.title,) if front.title else ()
-    is_untitled = not titles and not has_title(parts)
-    properties = front.searchable if parts else ""
+    parts = parts_of(file.without_embedded(front.text), front.lines)
+    first = [*islice(parts, 1)]
+    properties = front.searchable if first else ""
     # `searchable` lacks long values, so long front matter may still say something.
-    is_boilerplate = not parts and not front.searchable and len(front.source) < MAX_TITLE
-    if not parts and front.source:  # a note with properties only
-        parts = [block_of(2, front.source.split("\n"))]
-    sections = _raw_sections(text, parts)
-    starts = [*sections]
-    for piece in split(parts, titles):
-        raw = sections.pop(starts[bisect_right(starts, int(piece.at[1:])) - 1], None)
+    is_boilerplate = not first and not front.searchable and len(front.source) < MAX_TITLE
+    if not first and front.source:  # a note with properties only
+        first = [block_of(2, front.source.split("\n"))]
+    headings = _Headings()
+    pieces = [*split(headings.watch(chain(first, parts)), titles)]
+    is_untitled = not titles and not (has_title(first) and headings.top_level == 1)
+    for piece, raw in zip(pieces, _raw_sections(text, headings.lines, pieces), strict=True):
         whole = f"{piece.text}\n\n{properties}" if properties else None
         properties = ""
         yield replace(
@@ -85,17 +83,42 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         )
 
 
-def _raw_sections(text: str, parts: Sequence[Heading | Block]) -> dict[int, str]:
-    """The text from each heading to the next, by its first line."""
+class _Headings:
+    """What must be known of a document's headings; its blocks would take far more memory."""
+
+    def __init__(self) -> None:
+        self.lines = array("q")
+        self.top_level = 0
+        """How many are of the highest level."""
+
+    def watch(self, parts: Iterable[Heading | Block]) -> Iterator[Heading | Block]:
+        for part in parts:
+            if isinstance(part, Heading):
+                self.lines.append(part.line)
+                self.top_level += part.level == 1
+            yield part
+
+
+def _raw_sections(
+    text: str, heading_lines: Sequence[int], pieces: Iterable[Piece]
+) -> Iterator[str | None]:
+    """For each piece that is the first below its heading, the text up to the next heading."""
     lines = text.split("\n")
-    starts = [1, *(part.line for part in parts if isinstance(part, Heading)), len(lines) + 1]
-    return {start: "\n".join(lines[start - 1 : end - 1]).strip() for start, end in pairwise(starts)}
+    starts = array("q", chain([1], heading_lines, [len(lines) + 1]))
+    seen = set[int]()
+    for piece in pieces:
+        at = bisect_right(starts, int(piece.at[1:]), hi=len(starts) - 1)
+        if at in seen:
+            yield None
+        else:
+            seen.add(at)
+            yield "\n".join(lines[starts[at - 1] - 1 : starts[at] - 1]).strip()
 
 
 def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
     """The headings and blocks of a text; `skipped` offsets their line numbers.
 
-    The parser's tokens take a hundred times the memory of the text, so a long text is parsed in
+    The parser's tokens take many times the memory of the text, so a long text is parsed in
     windows. The last block of a window may be incomplete, and starts the next one.
     """
     lines = _LINE_END.split(text)
@@ -104,7 +127,7 @@ def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
     while start < len(lines):
         window = lines[start : start + size]
         env: dict[str, Any] = {}
-        tokens = _PARSER.parse("\n".join(window), env)
+        tokens = outer_tokens("\n".join(window), env)
         if start + size < len(lines):
             last = _last_start(tokens)
             if last is None and size < MAX_WINDOW:
@@ -120,7 +143,7 @@ def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
 
 def _last_start(tokens: Sequence[Token]) -> int | None:
     """The index of the last block, or else the last list item, that is not on the first line."""
-    starts = [at for at, token in enumerate(tokens) if token.level < 2 and line_of(token)]
+    starts = [at for at, token in enumerate(tokens) if line_of(token)]
     blocks = [at for at in starts if tokens[at].level == 0]
     items = [at for at in starts if tokens[at].type == "list_item_open"]
     return (blocks or items)[-1] if blocks or items else None
@@ -129,7 +152,7 @@ def _last_start(tokens: Sequence[Token]) -> int | None:
 def _parts(
     lines: list[str], tokens: Sequence[Token], env: dict[str, Any], skipped: int
 ) -> Iterator[Heading | Block]:
-    top_level = [at for at, token in enumerate(tokens) if token.level == 0 and token.map]
+    top_level = [at for at, token in enumerate(tokens) if token.level == 0]
     done = 0
     for at, after in zip(top_level, [*top_level, len(tokens)][1:], strict=True):
         token = tokens[at]
@@ -141,7 +164,7 @@ def _parts(
         if token.type == "heading_open":
             title = tokens[at + 1].content
             if len(title) <= 4 * MAX_TITLE:
-                title = _ANCHOR.sub("", _strip_markup(title, env)).strip()
+                title = _ANCHOR.sub("", strip_markup(title, env)).strip()
             source = "\n".join(lines[start:end])
             yield Heading(skipped + start + 1, int(token.tag[1]), title, source)
         elif not _is_invisible(token) and has_text(lines[start:done]):
@@ -165,12 +188,12 @@ def _block(line: int, lines: list[str], tokens: Sequence[Token]) -> Block:
         inner = block.lines if is_closed else [*block.lines, mark]
         # `head` and `foot`: numbers of first and last lines that each part repeats after a split.
         return replace(block, lines=inner, head=1, foot=1)
+    # `cuts`: the lines that begin rows or items, where the block may be split.
+    if tokens[0].type == "table_open":
+        return replace(block, cuts=range(2, len(block.lines)), head=2)
     if kind is Kind.LIST:
-        first = line_of(tokens[0])
-        # `cuts`: the lines that begin items or rows, where the block may be split.
-        cuts = [line_of(one) - first for one in tokens if one.type in _ITEMS and one.level < 3]
-        cuts = [cut for cut in cuts if cut < len(block.lines)]
-        return replace(block, cuts=cuts, head=2 if tokens[0].type == "table_open" else 0)
+        cuts = (line_of(item) - line_of(tokens[0]) for item in tokens[1:])
+        return replace(block, cuts=[cut for cut in cuts if cut < len(block.lines)])
     return block
 
 
@@ -184,10 +207,3 @@ def _is_invisible(token: Token) -> bool:
     # A `<private>` tag stays, so that scrubbing can find what it hides.
     is_html = token.type == "html_block" and not re.search(private_text.TAG, token.content)
     return token.type == "hr" or (is_html and not _TAGS.sub(r"\1", token.content).strip())
-
-
-def _strip_markup(title: str, env: dict[str, Any]) -> str:
-    parts: list[Token] = []
-    _PARSER.inline.parse(title, _PARSER, env, parts)
-    shown = (part for part in parts if part.type != "html_inline")
-    return "".join(" " if part.type == "softbreak" else part.content for part in shown)

@@ -19,7 +19,7 @@ def _conversations(value: Any) -> list[Any]:
 def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
     """The messages of a thread, the oldest first."""
     yield from turns(
-        [_extracted(each) for each in reversed(conversation["messages"])],
+        map(_extracted, reversed(conversation["messages"])),
         file,
         f"meta:{conversation['thread_path']}",
         _repaired(conversation.get("title")),

@@ -12,9 +12,11 @@ import re
 from array import array
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from enum import Enum, auto
-from typing import Final
+from itertools import chain, groupby, pairwise
+from operator import itemgetter
+from typing import Final, NamedTuple
 
 from node.importing.parsers.piece import Piece
 
@@ -96,19 +98,16 @@ def block_of(line: int, lines: Sequence[str], kind: Kind = Kind.PROSE) -> Block:
 
     At least one line must not be blank.
     """
-    full = [at for at, text in enumerate(lines) if text.strip()]
-    first = full[0]
-    last = full[-1] + 1
+    first = next(at for at, text in enumerate(lines) if text.strip())
+    last = next(at for at in range(len(lines), 0, -1) if lines[at - 1].strip())
     return Block(line + first, lines[first:last], len(lines) - last, kind)
 
 
-@dataclass(slots=True)
-class _Section:
-    """Blocks under the same headings; `bare` has the headings that no text follows."""
+class _Section(NamedTuple):
+    """The blocks under the same headings. Two sections can have the same titles."""
 
+    number: int
     path: tuple[str, ...]
-    blocks: list[Block] = field(default_factory=list)
-    bare: list[Block] = field(default_factory=list)
 
 
 def split(
@@ -119,8 +118,9 @@ def split(
     A text ends before a paragraph as soon as it has `enough` characters. A heading with nothing
     below it is text of the section above.
     """
-    for section in _sections([*map(_short_or_block, parts)], titles):
-        for group in _packed([*section.blocks, *section.bare], enough):
+    placed = _in_sections(map(_short_or_block, parts), titles)
+    for section, pairs in groupby(placed, itemgetter(0)):
+        for group in _packed((block for _, block in pairs), enough):
             text = "".join(block.text + "\n" * (block.blanks + 1) for block in group)
             if text := text.rstrip():  # a part of a long line can be blank
                 yield Piece(f":{group[0].line}", text, section.path, is_section=True)
@@ -135,15 +135,20 @@ def has_title(parts: Sequence[Heading | Block]) -> bool:
 
 def _short_or_block(part: Heading | Block) -> Heading | Block:
     if isinstance(part, Heading) and len(part.title) > MAX_TITLE:
-        return Block(part.line, part.text.split("\n"))
+        return _as_block(part)
     return part
 
 
-def _sections(parts: Sequence[Heading | Block], titles: tuple[str, ...]) -> list[_Section]:
-    found: list[_Section] = []
+def _in_sections(
+    parts: Iterable[Heading | Block], titles: tuple[str, ...]
+) -> Iterator[tuple[_Section, Block]]:
+    """Each block with its section. Headings that no text follows come last in theirs."""
+    section = _Section(0, ())
+    bare: list[Heading] = []
     above: list[Heading] = []
     begins = True
-    for part, after in zip(parts, [*parts, None][1:], strict=True):
+    for part, after in pairwise(chain(parts, [None])):
+        assert part is not None
         if isinstance(part, Heading):
             above = [heading for heading in above if heading.level < part.level]
             if not part.title:
@@ -155,19 +160,25 @@ def _sections(parts: Sequence[Heading | Block], titles: tuple[str, ...]) -> list
         path = tuple(heading.title for heading in above)
         if titles[-1:] == path[:1]:
             path = path[1:]
-        if begins or found[-1].path != titles + path:
-            found.append(_Section(titles + path))
+        if begins or section.path != titles + path:
+            yield from ((section, _as_block(heading)) for heading in bare)
+            section = _Section(section.number + 1, titles + path)
+            bare = []
             begins = False
         if isinstance(part, Heading):
-            found[-1].bare.append(Block(part.line, part.text.split("\n")))
+            bare.append(part)
         else:
-            found[-1].blocks.append(part)
-    return found
+            yield section, part
+    yield from ((section, _as_block(heading)) for heading in bare)
 
 
-def _packed(blocks: Sequence[Block], enough: int) -> Iterator[list[Block]]:
+def _as_block(heading: Heading) -> Block:
+    return Block(heading.line, heading.text.split("\n"))
+
+
+def _packed(blocks: Iterable[Block], enough: int) -> Iterator[list[Block]]:
     """Group blocks into texts; a last group below MIN_CHARS characters joins the previous one."""
-    groups: list[list[Block]] = []
+    previous: list[Block] = []
     held: list[Block] = []
     size = whole_size = 0
     whole = 0  # leading blocks of `held` that do not introduce the next block
@@ -179,7 +190,8 @@ def _packed(blocks: Sequence[Block], enough: int) -> Iterator[list[Block]]:
                 whole = len(held)
                 whole_size = size
             if whole:
-                groups.append(held[:whole])
+                yield from filter(None, [previous])
+                previous = held[:whole]
                 held = held[whole:]
                 size = size - whole_size
                 whole = 0
@@ -189,11 +201,7 @@ def _packed(blocks: Sequence[Block], enough: int) -> Iterator[list[Block]]:
         if not block.introduces:
             whole = len(held)
             whole_size = size
-    if groups and size < MIN_CHARS:
-        groups[-1] += held
-    elif held:
-        groups.append(held)
-    yield from groups
+    yield from filter(None, [previous + held] if size < MIN_CHARS else [previous, held])
 
 
 def _parts(block: Block) -> Iterator[Block]:
@@ -209,7 +217,7 @@ def _parts(block: Block) -> Iterator[Block]:
     inner = block.lines[block.head : end]
     foot = block.lines[end:]
     body = "\n".join(inner)
-    begins = [0, *(match.end() for match in _LINE.finditer(body))]
+    begins = array("q", chain([0], (match.end() for match in _LINE.finditer(body))))
     wanted: list[Sequence[int]]
     if block.kind is Kind.PROSE:
         wanted = [
@@ -217,7 +225,8 @@ def _parts(block: Block) -> Iterator[Block]:
             for each in (_SENTENCE, _BLANK)
         ]
     elif block.cuts:
-        wanted = [[begins[at - block.head] for at in block.cuts if at >= block.head], begins]
+        cuts = array("q", (begins[at - block.head] for at in block.cuts if at >= block.head))
+        wanted = [cuts, begins]
     else:
         wanted = [
             [at for at, line in zip(begins[1:], inner, strict=False) if not line.strip()],

@@ -74,6 +74,7 @@ class _Header(NamedTuple):
 
 def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadResult]:
     """One memory per row: its text column, or else all its cells with their column names."""
+    rows = map(_unless_too_wide, rows)
     if file.header_row is not None:
         yield from _read_table(rows, file)
         return
@@ -82,6 +83,12 @@ def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadRes
         if number and not isinstance(first, Fault):
             file.note(f"another table seems to start here; {_OVERRIDE}", first[0])
         yield from _read_table(chain([first], (row for _, row in table)), file)  # noqa: B031
+
+
+def _unless_too_wide(row: Row | Fault) -> Row | Fault:
+    if isinstance(row, Fault) or len(row[1]) <= MAX_COLUMNS:
+        return row
+    return Fault(row[0], f"has more than the limit of {MAX_COLUMNS:,} columns")
 
 
 def _by_table(rows: Iterator[Row | Fault], file: SourceFile) -> Iterator[tuple[int, Row | Fault]]:
@@ -406,8 +413,6 @@ def _piece(
     row: Row, names: Sequence[str], labels: Sequence[str], file: SourceFile, *, has_text: bool
 ) -> Piece | Fault:
     at, cells = row
-    if len(cells) > MAX_COLUMNS:
-        return Fault(at, f"has more than the limit of {MAX_COLUMNS:,} columns")
     values = [(number, cell.strip()) for number, cell in enumerate(cells) if cell.strip()]
     if not names:
         return Piece(at, file.without_embedded(", ".join(cell for _, cell in values), at))

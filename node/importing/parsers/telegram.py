@@ -21,7 +21,7 @@ def _conversations(value: Any) -> list[Any]:
 def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
     """The messages of a chat, without system messages such as joins."""
     yield from turns(
-        [_extracted(each) for each in conversation["messages"]],
+        map(_extracted, conversation["messages"]),
         file,
         f"telegram:{conversation['id']}",
         conversation.get("name"),

@@ -9,7 +9,8 @@ from dataclasses import replace
 from typing import Final
 
 from node.importing.parsers import telegram_html
-from node.importing.parsers.html_text import outline_of, parse
+from node.importing.parsers.html_text import outline_of
+from node.importing.parsers.html_tree import parse
 from node.importing.parsers.piece import Fault, ReadResult, Skipped, SourceFile
 from node.importing.parsers.splitter import MAX_TITLE, Block, Heading
 from node.text_files import is_damaged

@@ -18,8 +18,9 @@ import openpyxl
 import pptx
 import pytest
 
-from node.importing.parsers import exports, markdown
-from node.importing.parsers.splitter import MAX_BLOCK_CHARS
+from node.importing.parsers import exports, html_tree, markdown
+from node.importing.parsers.markdown_tokens import outer_tokens
+from node.importing.parsers.splitter import MAX_BLOCK_CHARS, Block, split
 from ops.tooling import samples
 from tests.support.import_files import Read, in_a_folder_in_utc
 
@@ -409,6 +410,60 @@ def test_nesting_cells_and_compressed_pages_are_limited() -> None:
     assert (found.texts, "limit of 1,048,576" in found.errors) == (["after"], True)
     packed = samples.pdf_of([zlib.compress(b" " * (17 << 20), 1)], "/Filter /FlateDecode")
     assert "limit of 16 MiB" in Read("a.pdf", packed).errors
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        '<p><font color="#{n:06}">w{n}x',
+        '<li><font style="color: #{n:06}"><b class="c{n}">w{n}x',
+        "<font size=2>w{n}x<br>",
+        "<span>w{n}x<br>",
+    ],
+)
+@pytest.mark.parametrize("ending", ["", "</font>"])
+def test_a_page_that_leaves_its_tags_open_is_read_whole(line: str, ending: str) -> None:
+    page = "".join(line.format(n=n) for n in range(1_200)) + ending * 1_200
+    assert len(html_tree.parse(page).css("*")) < 6 * 1_200
+    words = re.findall(r"w\d+x", " ".join(Read("a.html", page).texts))
+    assert words == [f"w{n}x" for n in range(1_200)]
+
+
+def test_hidden_text_stays_hidden_in_a_page_that_leaves_its_tags_open() -> None:
+    page = "<p><font size=2>a" * 20 + '<font style="display:none">secret</font> shown'
+    assert Read("a.html", page).texts[-1].endswith("a shown")
+
+
+@pytest.mark.parametrize(
+    ("page", "limit"),
+    [
+        ("<p a='>' " + " ".join(f"a{n}" for n in range(1_000)) + ">", "1,000 attributes"),
+        ("<script " + " ".join(f"a{n}" for n in range(1_001)) + ">", "1,000 attributes"),
+        (f"<p><a href={'x' * 10_000}>" + "<div>a</div>" * 1_000, "5 times its size"),
+    ],
+    ids=["attributes", "attributes of a script", "a long tag in every paragraph"],
+)
+def test_a_page_whose_tree_would_be_out_of_proportion_is_refused(page: str, limit: str) -> None:
+    assert f"the limit of {limit}" in Read("a.html", page).errors
+
+
+def test_the_cells_of_a_markdown_table_get_no_tokens() -> None:
+    table = "|a" * 200 + "|\n" + "|-" * 200 + "|\n" + "short\n" * 400
+    assert [token.map for token in outer_tokens(f"{table}> > - - a", {})] == [[0, 402], [402, 403]]
+
+
+def test_a_document_is_split_without_keeping_all_its_blocks() -> None:
+    blocks = (Block(line, ["a paragraph"]) for line in range(10_000))
+    next(split(blocks))
+    assert next(blocks).line < 500
+
+
+@pytest.mark.parametrize(("limit", "unit"), [("MAX_ROWS", "rows"), ("MAX_ROW_TAGS", "XML tags")])
+def test_the_rows_of_a_sheet_are_limited(
+    limit: str, unit: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(f"node.importing.parsers.documents.workbook.{limit}", 2)
+    assert f"the limit of 2 {unit}" in Read("a.xlsx", samples.xlsx(["a", "b"])).errors
 
 
 def test_a_large_json_list_is_read_one_element_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -27,7 +27,7 @@ def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
         messages = [by_id[name] for name in branch(parents, last, file)]
     uuid = conversation.get("uuid")
     sequence = None if uuid is None else f"claude:{uuid}"
-    parts = [part for each in messages for part in _parts(each)]
+    parts = (part for each in messages for part in _parts(each))
     yield from turns(parts, file, sequence, conversation.get("name"))
     yield from read_documents(messages, file, sequence)
 

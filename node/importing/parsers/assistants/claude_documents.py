@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Any, Final
 
-from node.importing.parsers.html_text import outline_of, parse
+from node.importing.parsers.html_text import outline_of
+from node.importing.parsers.html_tree import parse
 from node.importing.parsers.inner_documents import read_document
 from node.importing.parsers.outline import Outline
 from node.importing.parsers.piece import ReadResult, SourceFile

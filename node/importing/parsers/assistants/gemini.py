@@ -12,7 +12,8 @@ from typing import Any, Final
 
 from node.importing.parsers.content import without_citations
 from node.importing.parsers.conversation import Extracted, content_in, list_if_any, turns
-from node.importing.parsers.html_text import outline_of, parse
+from node.importing.parsers.html_text import outline_of
+from node.importing.parsers.html_tree import parse
 from node.importing.parsers.inner_documents import read_document
 from node.importing.parsers.piece import ExportParser, ReadResult, SourceFile
 from node.importing.parsers.splitter import MAX_TITLE

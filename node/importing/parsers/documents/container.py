@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import wraps
 from io import BytesIO
 from typing import Any, Final, TypeAlias
-from zipfile import ZipFile
+from zipfile import ZIP_DEFLATED, ZIP_STORED, ZipFile
 
 from node.importing.parsers.piece import Fault, Piece, ReadResult, SourceFile
 from node.text_files import MIB, TextError
@@ -62,6 +62,9 @@ def check_archive(file: SourceFile, markup_limit: int | None = MAX_MARKUP) -> li
         markup = [each for each in members if each.filename.lower().endswith(_MARKUP)]
         if len(members) > MAX_MEMBERS:
             raise TextError(f"contains more than the limit of {MAX_MEMBERS:,} files")
+        # Only for these methods does `zipfile` limit how much one read unpacks.
+        if any(each.compress_type not in (ZIP_STORED, ZIP_DEFLATED) for each in members):
+            raise TextError("is compressed with another method than deflate")
         for counted, limit in ((members, MAX_BYTES), (markup, markup_limit)):
             if limit and sum(each.file_size for each in counted) > limit:
                 raise TextError(f"unpacks to more than the limit of {limit // MIB} MiB")

@@ -12,7 +12,8 @@ from zipfile import ZipFile
 from defusedxml.ElementTree import fromstring
 
 from node.importing.parsers.documents.container import check_archive, document_parser, located
-from node.importing.parsers.html_text import outline_of, parse
+from node.importing.parsers.html_text import outline_of
+from node.importing.parsers.html_tree import parse
 from node.importing.parsers.piece import MAX_TEXT, Fault, ReadResult, SourceFile
 from node.importing.parsers.splitter import MAX_TITLE
 from node.importing.parsers.web_page import declared_encoding, from_xhtml

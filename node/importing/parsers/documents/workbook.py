@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
+from itertools import chain, pairwise
 from typing import Any, Final
 from zipfile import ZipFile
 
@@ -34,6 +35,10 @@ from node.text_files import MIB, TextError
 
 MAX_STRINGS: Final = 64 * MIB
 """Maximum bytes of the shared strings, the only part that is not streamed."""
+MAX_ROWS: Final = 1_048_576  # as in Excel
+MAX_ROW_TAGS: Final = 1_000_000
+"""Of a row, and of what precedes or follows all rows; each is parsed as a whole."""
+_ROW: Final = re.compile(rb"<(?:\w+:)?row[\s/>]")
 _NO_RESULT: Final = re.compile(rb"</f>(?:<v ?/>|<v></v>)?</c>")
 _LAYOUT: Final = re.compile(
     rb"<(?:\w+:)?(mergeCell|hyperlink|(?:row|col)(?=[^<>]* hidden=.[1t]))\s([^<>]*)>"
@@ -98,6 +103,7 @@ class _Layout:
             data = archive.read(path)
             related = get_rels_path(path)
             relations = get_dependents(archive, related) if related in archive.namelist() else ()
+        _check_rows(data)
         targets = {each.id: each.Target for each in relations}
         self.links = {  # by column and row
             range_boundaries(place.decode())[:2]: html.unescape(target.decode())
@@ -118,6 +124,15 @@ class _Layout:
                     self.merged.setdefault(top, []).append((left, right, bottom))
                 elif target := targets.get(given.get("_id")):
                     self.links[left, top] = target
+
+
+def _check_rows(sheet: bytes) -> None:
+    starts = (found.start() for found in _ROW.finditer(sheet))
+    for number, (start, end) in enumerate(pairwise(chain([0], starts, [len(sheet)]))):
+        if number > MAX_ROWS:
+            raise TextError(f"has a sheet with more than the limit of {MAX_ROWS:,} rows")
+        if sheet.count(b"<", start, end) > MAX_ROW_TAGS:
+            raise TextError(f"has a row with more than the limit of {MAX_ROW_TAGS:,} XML tags")
 
 
 def _cells(sheet: Any) -> Iterator[tuple[int, list[Any]]]:

@@ -11,7 +11,7 @@ import random
 import resource
 import statistics
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -32,8 +32,12 @@ MEMORY: Final = 1 << 30
 _WORDS: Final = "the gate opens at six and Ann keeps a spare key near our blue harbour office"
 
 
+def _lines(texts: Texts, width: int) -> Iterator[str]:
+    return (text[at : at + width] for text in texts for at in range(0, 400, width))
+
+
 def _short(texts: Texts, form: str) -> str:
-    return "".join(form.format(text[at : at + 80]) for text in texts for at in range(0, 400, 80))
+    return "".join(map(form.format, _lines(texts, 80)))
 
 
 SHAPES: Final[dict[str, Callable[[Texts], str | bytes]]] = {
@@ -42,6 +46,19 @@ SHAPES: Final[dict[str, Callable[[Texts], str | bytes]]] = {
     "colons.md": lambda texts: _short(texts, "{}:\n\n"),
     "one-list.md": lambda texts: _short(texts, "- {}\n"),
     "one-list.html": lambda texts: "<ol>" + _short(texts, "<li>{}</li>"),
+    "open-fonts.html": lambda texts: "".join(
+        f'<p><font color="#{n:06}">{line}\n' for n, line in enumerate(_lines(texts, 20))
+    ),
+    "one-table.md": lambda texts: "".join(
+        [
+            "|a" * 10,
+            "|\n",
+            "|-" * 10,
+            "|\n",
+            *(f"|{'|'.join(x.split())}|\n" for x in _lines(texts, 40)),
+        ]
+    ),
+    "short-paragraphs.md": lambda texts: "\n\n".join(_lines(texts, 10)),
     "links.html": lambda texts: "<p>" + _short(texts, '<a href="a.html">{}</a> '),
 }
 """Every format, and the shapes that tend to make a reader quadratic."""
@@ -54,9 +71,9 @@ def run(console: Console, size: int = SIZE) -> int:
     context = multiprocessing.get_context("forkserver")
     context.set_forkserver_preload([__name__])
     with TemporaryDirectory(prefix="mnb-") as folder:
-        for name, write in SHAPES.items():
+        for name in SHAPES:
             console.print(f"reading {name} ...")
-            files = _write(Path(folder), name, write, size)
+            files = write_files(Path(folder), name, size)
             with ProcessPoolExecutor(1, context) as pool:
                 small, large, count, faults, peak = pool.submit(_measure, *files).result()
             megabytes = [f"{file.stat().st_size / 1e6:.1f}" for file in files]
@@ -75,13 +92,16 @@ def run(console: Console, size: int = SIZE) -> int:
     return 0 if result.ok else 1
 
 
-def _write(folder: Path, name: str, write: Callable[[Texts], str | bytes], size: int) -> list[Path]:
-    """A file of about `size` bytes, and one with FACTOR times as many texts."""
+def write_files(
+    folder: Path, name: str, size: int, factors: Sequence[int] = (1, FACTOR)
+) -> list[Path]:
+    """For each factor, a file of one of the SHAPES with about that many times `size` bytes."""
+    write = SHAPES[name]
     chosen, words = random.Random(1), _WORDS.split()
     texts = [f"{' '.join(chosen.choices(words, k=90))[:399].strip()}." for _ in range(200)]
     count = size * 100 // (len(write(texts)) - len(write(texts[:100])))
     files = []
-    for factor in (1, FACTOR):
+    for factor in factors:
         data = write([f"{n} {texts[n % len(texts)]}" for n in range(count * factor)])
         files.append(folder / str(factor) / name)
         files[-1].parent.mkdir(exist_ok=True)

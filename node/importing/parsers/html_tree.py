@@ -45,7 +45,9 @@ _VOID: Final = frozenset(
 _SELF_ENDING: Final = frozenset({"p", "li", "dd", "dt", "tr", "td", "th", "option", "a"})
 _VALUE: Final = r"""=\s*+(?:"[^"]*+"|'[^']*+'|[^\s>]*+)"""
 _TAG: Final = re.compile(
-    r"<!--.*?(?:-->|\Z)|<(?P<raw>script|style|textarea|xmp)(?=[\s/>])(?P<own>[^>]*+).*?(?:</\1|\Z)"
+    r"<!--.*?(?:-->|\Z)"
+    # Their content is text. In SVG, they can be empty.
+    r"|<(script|style|textarea|title|xmp)(?=[\s/>])(?P<own>[^>]*+)(?:(?<=/)|.*?(?:</\1|\Z))"
     rf"|<(?P<end>/?)(?P<name>[a-z][^\s/>]*+)(?P<rest>(?:[^>=]++|{_VALUE})*+)",
     re.DOTALL | re.IGNORECASE,
 )

@@ -121,7 +121,7 @@ def _read(dump: dict[str, Any], file: SourceFile) -> Iterator[ReadResult]:
         if holder.get("system"):
             file.note("left out: the system prompts, tools, skills and settings of Letta's agents")
     for each in _objects(dump, "files"):
-        name = first_of(each, ("original_file_name", "file_name")) or ""
+        name = str(first_of(each, ("original_file_name", "file_name")) or "")
         if not each.get("content"):
             file.note("left out: files of Letta's agents for which the dump has no text")
         text = each.get("content") or ""
@@ -148,7 +148,7 @@ def _block(block: Mapping[str, Any], owner: str, file: SourceFile) -> Iterator[R
         file,
         conversation=owner,
         about={"who": "assistant", "time": first_of(block, ("updated_at", "created_at"))},
-        title=block["label"] or "",
+        title=str(block["label"] or ""),
     )
 
 

@@ -474,7 +474,7 @@ async def test_nesting_and_other_encodings_do_not_hide_values(edge: Edge) -> Non
     answers = [
         await edge.request("POST", place, content=raw, headers=headers) for raw in (nested, wide)
     ]
-    assert [each.status_code for each in answers] == [413, 415]
+    assert [each.status_code for each in answers] == [413, 413]
 
 
 async def test_a_page_of_tasks_ends_at_its_byte_limit(

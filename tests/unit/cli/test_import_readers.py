@@ -429,6 +429,16 @@ def test_a_page_that_leaves_its_tags_open_is_read_whole(line: str, ending: str) 
     assert words == [f"w{n}x" for n in range(1_200)]
 
 
+def test_a_tag_that_is_text_stays_in_a_page_that_leaves_its_tags_open() -> None:
+    page = "<title>On <font></title><textarea><font></textarea>" + "<p><font>a" * 20
+    assert Read("a.html", page).texts[0].count("<font>") == 2
+
+
+def test_a_label_of_letta_that_is_no_text_does_not_stop_the_import() -> None:
+    dump = {"blocks": [{"id": "block-0", "label": [1], "value": "Ann has the key."}]}
+    assert Read("a.af", json.dumps(dump)).texts[0].endswith("Ann has the key.")
+
+
 def test_hidden_text_stays_hidden_in_a_page_that_leaves_its_tags_open() -> None:
     page = "<p><font size=2>a" * 20 + '<font style="display:none">secret</font> shown'
     assert Read("a.html", page).texts[-1].endswith("a shown")

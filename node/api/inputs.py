@@ -21,7 +21,6 @@ from pydantic import (
     AfterValidator,
     BeforeValidator,
     ConfigDict,
-    FailFast,
     Field,
     GetCoreSchemaHandler,
     GetJsonSchemaHandler,
@@ -53,7 +52,7 @@ MAX_DIMENSION: Final = 8_192
 MAX_REPLACED: Final = 500  # as many as a text has chunks
 MAX_OFFSET: Final = 100_000
 MAX_FIELDS: Final = 1_000
-"""Of one object. More are refused as a whole, since each unknown one would get its own error."""
+"""Of one object. More are refused as a whole, since each wrong one would get its own error."""
 VECTOR: Final = "vector"
 """The JSON format of vectors, whose length depends on the node's model."""
 EARLIEST: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -70,6 +69,12 @@ _WITH_ZONE: Final = re.compile(r"([^\[]+)\[([^\[\]]+)\]")
 _ARRAY_START: Final = re.compile(r'\[\s*"')
 _LISTED: Final = re.compile(r"[^,\s][^,]*")
 _WHOLE: Final = re.compile(r"[+-]?[0-9]{1,20}")
+
+
+def _count_fields(value: object) -> object:
+    if type(value) is dict and len(value) > MAX_FIELDS:
+        raise field_error(f"has more than {MAX_FIELDS} fields")
+    return value
 
 
 class Input:
@@ -109,12 +114,7 @@ class Input:
         inner["strict"] = False
         return schema
 
-    @model_validator(mode="before")
-    @staticmethod
-    def _count_fields(value: object) -> object:
-        if type(value) is dict and len(value) > MAX_FIELDS:
-            raise field_error(f"has more than {MAX_FIELDS} fields")
-        return value
+    _counts_fields = model_validator(mode="before")(staticmethod(_count_fields))
 
 
 @dataclass(slots=True, kw_only=True)
@@ -463,7 +463,9 @@ FilterObject: TypeAlias = Annotated[
 ]
 MetadataFilter: TypeAlias = Annotated[str, converted(FilterObject, _as_metadata(conditions_text))]
 """Conditions on metadata, as text for `Filters`; in a query string the object is JSON text."""
-Quotation: TypeAlias = Annotated[dict[StorableText, StorableText], FailFast(), described(**_KEYS)]
+Quotation: TypeAlias = Annotated[
+    dict[StorableText, StorableText], BeforeValidator(_count_fields), described(**_KEYS)
+]
 """A source location and its quoted text, as string fields."""
 Position: TypeAlias = Annotated[int, WHOLE, described(minimum=0, maximum=LAST_POSITION)]
 """The index of a memory in its conversation or file."""

@@ -133,7 +133,7 @@ def test_no_list_of_an_input_gets_an_error_for_each_of_any_number_of_items() -> 
             yield from unbounded(part, name)
 
     schemas = [adapter(each.input_type).core_schema for each in OPERATIONS.values()]
-    assert set(unbounded(schemas, "")) == {"lines"}  # counted before they are parsed
+    assert set(unbounded(schemas, "")) == {"lines", "evidence"}  # they are counted beforehand
 
 
 PIECES = ("a", "é", " ", "\n", "\x00", "\ud800", "`", "<think>", "\n</think>\n", "<thinking>")

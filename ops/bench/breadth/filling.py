@@ -9,6 +9,7 @@ from itertools import batched
 from typing import Any, Final
 
 from ops.bench.breadth.store import AGENT, Store, claim
+from ops.mesh.nodes import NodeFailed
 
 NOTES: Final = 3_000
 NOTES_PER_TAG: Final = 30
@@ -56,7 +57,11 @@ def first_notes(store: Store) -> list[str]:
 def remember_all(store: Store, drafts: Iterable[Any], **whose: Any) -> list[str]:
     """Store memories in batches; returns their ids."""
     batches = batched(drafts, 500, strict=False)
-    return [each.id for batch in batches for each in store.main.remember_batch(batch, **whose)]
+    outcomes = [each for batch in batches for each in store.main.remember_batch(batch, **whose)]
+    ids = [each.id for each in outcomes if each.id is not None]
+    if len(ids) < len(outcomes):
+        raise NodeFailed(f"{len(outcomes) - len(ids)} memories of a batch were refused")
+    return ids
 
 
 def write_files(store: Store, name: str, count: int) -> None:

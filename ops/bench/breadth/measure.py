@@ -17,7 +17,7 @@ from typing import Final
 
 from rich.console import Console
 
-from ops.bench.breadth import filling
+from ops.bench.breadth import filling, memory
 from ops.bench.breadth.call import Call
 from ops.bench.breadth.calls import chats, interfaces, knowledge, memories, privacy, teams
 from ops.bench.breadth.store import Cost, Store
@@ -57,6 +57,7 @@ COMPARISONS: Final = (
     ("script with one recall", "hook, prompt", 3),
 )
 """A call, the call by whose cost it is divided, and the target."""
+MOST_MEMORY: Final = 30
 TURNS: Final = 5
 TURNS_OF_SLOW_CALLS: Final = 3
 SLOW_MS: Final = 100
@@ -90,6 +91,10 @@ def run(
             _prepare(store)
         costs = _measure_all(stores, part, result, console)
     _compare(costs, result)
+    if re.search(part, "memory"):
+        for name, ratio in memory.measure().items():
+            what = "peak memory that it adds, by its size"
+            result.aim(f"memory: {name}", what, ratio, "<=", MOST_MEMORY)
     result.check("processes_left", "processes of the nodes", len(await_exit(root)), "==", 0)
     if not folders:
         shutil.rmtree(root)

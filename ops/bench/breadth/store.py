@@ -60,7 +60,7 @@ class Store:
         self.servers: list[subprocess.Popen[str]] = []
         """Long-lived programs that count as the client, such as `mnemesh mcp`."""
         self._questions = [" ".join(text.split()[:8]) for text in texts[:QUESTIONS]]
-        self._next_question = itertools.cycle(self._questions)
+        self._next_question: Iterator[str] = itertools.cycle(self._questions)
         self._texts = _endless(texts[QUESTIONS:])
         self._closing = ExitStack()
         self._connection: http.client.HTTPConnection | None = None

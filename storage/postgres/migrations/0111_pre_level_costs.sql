@@ -22,10 +22,13 @@ WHERE m.deleted_at IS NULL
 CREATE INDEX memories_tags ON memories USING gin (tags) WITH (fastupdate = on, gin_pending_list_limit = 64)
 WHERE tags <> '{}';
 
-CREATE INDEX memories_newest_general ON memories (created_at DESC, first_hlc DESC) WHERE is_general(user_id);
+-- No clock value is negative. That condition keeps these two indexes from the queries that do not state it, for which a
+-- planner without statistics would take them to be as good as the right ones.
+CREATE INDEX memories_newest_general ON memories (created_at DESC, first_hlc DESC)
+WHERE is_general(user_id) AND first_hlc >= 0;
 
 CREATE INDEX memories_newest_items ON memories (agent_id, user_key(user_id), coalesce(put_hlc, hlc) DESC)
-WHERE source_type = 'store-item' AND deleted_at IS NULL;
+WHERE source_type = 'store-item' AND deleted_at IS NULL AND hlc >= 0;
 
 CREATE INDEX sessions_of_agent ON sessions (agent_id, active_at DESC, id);
 

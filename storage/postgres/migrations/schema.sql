@@ -611,13 +611,47 @@ CREATE FUNCTION public.is_restricted(memories bytea[]) RETURNS boolean
     LANGUAGE sql STABLE
     RETURN (EXISTS (SELECT FROM public.memories m WHERE ((m.restricted_at IS NOT NULL) AND ((m.id)::bytea = ANY (is_restricted.memories)))));
 
-CREATE FUNCTION public.json_number(given jsonb) RETURNS numeric
-    LANGUAGE sql IMMUTABLE PARALLEL SAFE
-    RETURN CASE WHEN ((jsonb_typeof(given) = 'number'::text) OR ((given #>> '{}'::text[]) ~ '^[-+]?([0-9]{1,200}([.][0-9]{0,200})?|[.][0-9]{1,200})([eE][-+]?[0-9]{1,3})?$'::text)) THEN ((given #>> '{}'::text[]))::numeric ELSE NULL::numeric END;
-
 CREATE FUNCTION public.item_matches(item jsonb, conditions jsonb) RETURNS boolean
-    LANGUAGE sql IMMUTABLE PARALLEL SAFE
-    RETURN (NOT (EXISTS (SELECT FROM jsonb_to_recordset(item_matches.conditions) c(path text[], comparison text, wanted jsonb), LATERAL (SELECT COALESCE((item_matches.item #> c.path), 'null'::jsonb) AS found, COALESCE(c.wanted, 'null'::jsonb) AS wanted) v, LATERAL (SELECT COALESCE(sign((public.json_number(v.found) - public.json_number(v.wanted))), (CASE WHEN ((jsonb_typeof(v.found) = 'string'::text) AND (jsonb_typeof(v.wanted) = 'string'::text)) THEN (((((v.found #>> '{}'::text[]) COLLATE "C") > (v.wanted #>> '{}'::text[])))::integer - ((((v.found #>> '{}'::text[]) COLLATE "C") < (v.wanted #>> '{}'::text[])))::integer) ELSE NULL::integer END)::numeric) AS sign) o WHERE (CASE c.comparison WHEN '$eq'::text THEN (v.found = v.wanted) WHEN '$ne'::text THEN (v.found <> v.wanted) WHEN '$gt'::text THEN (o.sign > (0)::numeric) WHEN '$gte'::text THEN (o.sign >= (0)::numeric) WHEN '$lt'::text THEN (o.sign < (0)::numeric) WHEN '$lte'::text THEN (o.sign <= (0)::numeric) WHEN 'object'::text THEN (jsonb_typeof(v.found) = 'object'::text) WHEN 'array'::text THEN CASE WHEN (jsonb_typeof(v.found) = 'array'::text) THEN (to_jsonb(jsonb_array_length(v.found)) = v.wanted) ELSE NULL::boolean END ELSE NULL::boolean END IS NOT TRUE))));
+    LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
+    AS $_$
+DECLARE
+    condition jsonb;
+    found jsonb;
+    wanted jsonb;
+    comparison text;
+    sign integer;
+BEGIN
+    FOR place IN 0 .. jsonb_array_length(conditions) - 1 LOOP
+        condition := conditions -> place;
+        found := item;
+        FOR step IN 0 .. jsonb_array_length(condition -> 'path') - 1 LOOP
+            found := found #> ARRAY[condition -> 'path' ->> step];
+        END LOOP;
+        found := coalesce(found, 'null');
+        wanted := condition -> 'wanted';
+        comparison := condition ->> 'comparison';
+        IF comparison IN ('$gt', '$gte', '$lt', '$lte') THEN
+            sign := sign(public.json_number(found) - public.json_number(wanted));
+            IF sign IS NULL AND jsonb_typeof(found) = 'string' AND jsonb_typeof(wanted) = 'string' THEN
+                sign := ((found #>> '{}') COLLATE "C" > (wanted #>> '{}'))::integer
+                      - ((found #>> '{}') COLLATE "C" < (wanted #>> '{}'))::integer;
+            END IF;
+        END IF;
+        IF (CASE comparison
+            WHEN '$eq' THEN found = wanted
+            WHEN '$ne' THEN found <> wanted
+            WHEN '$gt' THEN sign > 0
+            WHEN '$gte' THEN sign >= 0
+            WHEN '$lt' THEN sign < 0
+            WHEN '$lte' THEN sign <= 0
+            WHEN 'object' THEN jsonb_typeof(found) = 'object'
+            WHEN 'array' THEN CASE WHEN jsonb_typeof(found) = 'array' THEN to_jsonb(jsonb_array_length(found)) = wanted END
+            END) IS NOT TRUE THEN
+            RETURN false;
+        END IF;
+    END LOOP;
+    RETURN true;
+END $_$;
 
 CREATE FUNCTION public.item_stamp(metadata json, version bigint) RETURNS text
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
@@ -628,6 +662,10 @@ $$;
 CREATE FUNCTION public.item_value(content text) RETURNS text
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     RETURN CASE WHEN (strpos(content, '\u0000'::text) = 0) THEN content ELSE regexp_replace(content, '(?<!\\)((?:\\\\)*)\\u0000'::text, '\1 '::text, 'g'::text) END;
+
+CREATE FUNCTION public.json_number(given jsonb) RETURNS numeric
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN CASE WHEN ((jsonb_typeof(given) = 'number'::text) OR ((given #>> '{}'::text[]) ~ '^[-+]?([0-9]{1,200}([.][0-9]{0,200})?|[.][0-9]{1,200})([eE][-+]?[0-9]{1,3})?$'::text)) THEN ((given #>> '{}'::text[]))::numeric ELSE NULL::numeric END;
 
 CREATE FUNCTION public.kept_since(source_type text, scope_label text, created_at timestamp with time zone, restated_at timestamp with time zone, updated_at timestamp with time zone) RETURNS timestamp with time zone
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
@@ -2964,9 +3002,9 @@ ALTER INDEX public.memories_metadata ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX memories_newest ON public.memories USING btree (created_at DESC, first_hlc DESC);
 
-CREATE INDEX memories_newest_general ON public.memories USING btree (created_at DESC, first_hlc DESC) WHERE public.is_general(user_id);
+CREATE INDEX memories_newest_general ON public.memories USING btree (created_at DESC, first_hlc DESC) WHERE (public.is_general(user_id) AND (first_hlc >= 0));
 
-CREATE INDEX memories_newest_items ON public.memories USING btree (agent_id, public.user_key(user_id), COALESCE(put_hlc, hlc) DESC) WHERE ((source_type = 'store-item'::text) AND (deleted_at IS NULL));
+CREATE INDEX memories_newest_items ON public.memories USING btree (agent_id, public.user_key(user_id), COALESCE(put_hlc, hlc) DESC) WHERE ((source_type = 'store-item'::text) AND (deleted_at IS NULL) AND (hlc >= 0));
 
 CREATE INDEX memories_pinned ON public.memories USING btree (agent_id, public.user_key(user_id)) WHERE pinned;
 ALTER INDEX public.memories_pinned ALTER COLUMN 2 SET STATISTICS 0;

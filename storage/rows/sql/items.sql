@@ -43,7 +43,7 @@ LIMIT :limit;
 -- name: newest
 -- The items in a namespace and below that meet the conditions, last put first. The order is by
 -- hybrid logical clock, so it holds when the wall clock is set back. A few items are sorted, and many
--- are read in the order of an index, until the page is full.
+-- are read in the order of an index, until the page is full; `hlc >= 0` selects that index.
 WITH few AS MATERIALIZED (
     SELECT m.id, coalesce(m.put_hlc, m.hlc) AS put FROM memories m
     WHERE {is_own_item} AND m.content_hash IS NOT NULL AND m.scope_label COLLATE "C" BETWEEN :first AND :last
@@ -52,15 +52,13 @@ WITH few AS MATERIALIZED (
     (SELECT id, put FROM few WHERE (SELECT count(*) FROM few) <= :few ORDER BY put DESC OFFSET 0)
     UNION ALL
     (SELECT m.id, coalesce(m.put_hlc, m.hlc) FROM memories m
-     WHERE (SELECT count(*) FROM few) > :few AND {is_own_item} AND starts_with(m.scope_label || '.', :prefix)
+     WHERE (SELECT count(*) FROM few) > :few AND {is_own_item} AND m.hlc >= 0 AND starts_with(m.scope_label || '.', :prefix)
      ORDER BY 2 DESC OFFSET 0)
 )
-SELECT m.*, NULL::float8 AS score FROM ordered o CROSS JOIN LATERAL (
-    SELECT * FROM items m
-    WHERE m.id = o.id AND m.project_id IS NOT DISTINCT FROM :project_id AND starts_with(m.scope_label || '.', :prefix)
-      AND (m.expires_at IS NULL OR m.expires_at > :now) AND {is_value} AND {item_conditions}
-    OFFSET 0
-) m
+SELECT m.*, NULL::float8 AS score FROM ordered o CROSS JOIN LATERAL (SELECT * FROM live_rows WHERE id = o.id OFFSET 0) m
+WHERE m.content_hash IS NOT NULL AND m.visibility <> 'archived' AND m.superseded_by IS NULL
+  AND m.project_id IS NOT DISTINCT FROM :project_id AND starts_with(m.scope_label || '.', :prefix)
+  AND (m.expires_at IS NULL OR m.expires_at > :now) AND {is_value} AND {item_conditions}
 ORDER BY o.put DESC
 LIMIT :limit OFFSET :offset;
 
@@ -95,7 +93,7 @@ WHERE EXISTS (
         SELECT FROM items m
         WHERE {is_own_item} AND m.scope_label COLLATE "C" = name AND m.project_id IS NOT DISTINCT FROM :project_id
           AND (m.expires_at IS NULL OR m.expires_at > :now) AND {is_value}
-        ORDER BY m.source_id LIMIT 1
+        LIMIT 1
     ) live)
 ORDER BY labels
 LIMIT :limit OFFSET :offset;

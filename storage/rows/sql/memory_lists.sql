@@ -24,9 +24,9 @@ SELECT m.id FROM memories m WHERE {looked_up} LIMIT :limit;
 
 -- name: page
 -- Visible memories before a (created_at, first_hlc, id) cursor, newest first. The general ones and those of users are read
--- apart, so that neither kind has to be passed over to find the other.
+-- apart, so that neither kind has to be passed over to find the other. `first_hlc >= 0` selects an index.
 SELECT * FROM (
-    (SELECT m.* FROM live_rows m WHERE is_general(m.user_id) AND :general AND {is_on_page}
+    (SELECT m.* FROM live_rows m WHERE is_general(m.user_id) AND m.first_hlc >= 0 AND :general AND {is_on_page}
      ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC LIMIT :limit::bigint + :offset::bigint)
     UNION ALL
     (SELECT m.* FROM live_rows m

@@ -111,7 +111,7 @@ async def test_the_planner_judges_rows_by_their_columns(world: World, query: Que
         "model": "m",
         "limit": 10,
         "offset": 0,
-        **dict.fromkeys(("before_at", "before_hlc", "before_id", "words")),
+        **dict.fromkeys(("before_at", "before_hlc", "before_id", "words", "among")),
         **arguments(NO_FILTERS),
         **memories.viewer_arguments(reader, START, superseded=False),
     }

@@ -120,9 +120,9 @@ def items(store: Store) -> Iterator[Call]:
     everywhere = partial(main.search_items, ("users",))
     langgraph = MnemeshStore(main)
 
-    def put() -> object:
+    def put() -> None:
         with without_user():
-            return main.put_item(("notes", "u1"), new_name(), {"text": store.text()})
+            main.put_item(("notes", "u1"), new_name(), {"text": store.text()})
 
     yield Call("item, put", put)
     yield Call("item, get", partial(main.get_item, ("users", "u0"), "k1"))

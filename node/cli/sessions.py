@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from datetime import datetime
 from textwrap import shorten
-from typing import IO, Any, Final, Literal, cast
+from typing import IO, TYPE_CHECKING, Any, Final, Literal, cast
 from uuid import uuid4
 
 import click
 
-from mnemesh.types import HitFilters
 from node.cli.calls import AGENT, Answer, argument, calls, calls_long, flag, option
 from node.cli.command_group import CommandGroup, Failure, agent_option, cursor_option, json_option
 from node.cli.command_help import Command
@@ -20,6 +18,13 @@ from node.cli.terminal import age, memory_count, one_line, print_json, print_pai
 from node.cli.times import local_now
 from node.cli.user_options import GENERAL_HELP, general_option
 from node.sessions.outcome_text import outcome_text
+from node.text_files import TextError, decode, parse_json, read_whole
+
+MAX_FILE_BYTES: Final = 16 << 20
+"""Of the messages to append, which are sent in one request."""
+
+if TYPE_CHECKING:
+    from mnemesh.types import HitFilters
 
 
 def _echo_lines(text: str, indent: str = "") -> None:
@@ -180,9 +185,9 @@ def append(
       cat history.json | mnemesh session append chat-7
     """
     try:
-        messages = json.load(file)
-    except ValueError as error:
-        raise Failure(f"the messages are not valid JSON: {error}") from error
+        messages = parse_json(decode(read_whole(file, MAX_FILE_BYTES)))
+    except TextError as error:
+        raise Failure(f"the list of messages {error}") from error
     answer = node.call_long(
         Api.append_turns,
         session=key,

@@ -10,7 +10,6 @@ output, and nothing at all on standard error.
 
 from __future__ import annotations
 
-import logging
 import threading
 import time
 from collections.abc import Callable
@@ -20,11 +19,11 @@ from typing import Any, Final
 import msgspec
 
 from mnemesh.local_days import LOCAL, in_callers_zone
+from mnemesh.versions import VERSION
 from node.mcp import messages
 from node.mcp.catalog import IDENTITY_URI, INSTRUCTIONS, UNKNOWN_AUDIENCE
 from node.mcp.messages import INTERNAL_ERROR, INVALID_PARAMS, Json, RpcError
 from node.mcp.stdio_transport import StdioTransport
-from node.version import VERSION
 
 AUDIENCE_S: Final = 0.4
 """Seconds after the start until which the handshake waits for the node."""
@@ -213,6 +212,5 @@ def _failure(code: str, text: str) -> Json:
 
 def serve(ask: Ask, *, read_only: bool, any_user: bool = False) -> None:
     """Serve one host until it closes standard input; calls that still run are then abandoned."""
-    logging.disable()  # the log lines of libraries can contain memory text
     server = Server(ask, read_only=read_only, any_user=any_user)
     StdioTransport(server.respond).run()

@@ -605,19 +605,53 @@ ALTER TABLE ONLY public.scopes ALTER COLUMN user_digest SET STATISTICS 0;
 
 CREATE FUNCTION public.is_held(memory bytea, agent bytea, project bytea) RETURNS boolean
     LANGUAGE sql STABLE
-    RETURN (EXISTS (SELECT FROM (public.erasure_holds h LEFT JOIN public.scopes s ON ((s.scope_id = h.scope_id))) WHERE ((h.released_at IS NULL) AND (((h.memory_id)::bytea = is_held.memory) OR ((s.ext_id)::bytea = CASE s.kind WHEN 'agent'::text THEN is_held.agent ELSE is_held.project END)))));
+    RETURN ((EXISTS (SELECT FROM public.erasure_holds h WHERE ((h.released_at IS NULL) AND ((h.memory_id)::bytea = is_held.memory)))) OR (EXISTS (SELECT FROM (public.erasure_holds h JOIN public.scopes s ON ((s.scope_id = h.scope_id))) WHERE ((h.released_at IS NULL) AND (h.scope_id IS NOT NULL) AND ((s.ext_id)::bytea = CASE s.kind WHEN 'agent'::text THEN is_held.agent ELSE is_held.project END)))));
 
 CREATE FUNCTION public.is_restricted(memories bytea[]) RETURNS boolean
     LANGUAGE sql STABLE
     RETURN (EXISTS (SELECT FROM public.memories m WHERE ((m.restricted_at IS NOT NULL) AND ((m.id)::bytea = ANY (is_restricted.memories)))));
 
-CREATE FUNCTION public.json_number(given jsonb) RETURNS numeric
-    LANGUAGE sql IMMUTABLE PARALLEL SAFE
-    RETURN CASE WHEN ((jsonb_typeof(given) = 'number'::text) OR ((given #>> '{}'::text[]) ~ '^[-+]?([0-9]{1,200}([.][0-9]{0,200})?|[.][0-9]{1,200})([eE][-+]?[0-9]{1,3})?$'::text)) THEN ((given #>> '{}'::text[]))::numeric ELSE NULL::numeric END;
-
 CREATE FUNCTION public.item_matches(item jsonb, conditions jsonb) RETURNS boolean
-    LANGUAGE sql IMMUTABLE PARALLEL SAFE
-    RETURN (NOT (EXISTS (SELECT FROM jsonb_to_recordset(item_matches.conditions) c(path text[], comparison text, wanted jsonb), LATERAL (SELECT COALESCE((item_matches.item #> c.path), 'null'::jsonb) AS found, COALESCE(c.wanted, 'null'::jsonb) AS wanted) v, LATERAL (SELECT COALESCE(sign((public.json_number(v.found) - public.json_number(v.wanted))), (CASE WHEN ((jsonb_typeof(v.found) = 'string'::text) AND (jsonb_typeof(v.wanted) = 'string'::text)) THEN (((((v.found #>> '{}'::text[]) COLLATE "C") > (v.wanted #>> '{}'::text[])))::integer - ((((v.found #>> '{}'::text[]) COLLATE "C") < (v.wanted #>> '{}'::text[])))::integer) ELSE NULL::integer END)::numeric) AS sign) o WHERE (CASE c.comparison WHEN '$eq'::text THEN (v.found = v.wanted) WHEN '$ne'::text THEN (v.found <> v.wanted) WHEN '$gt'::text THEN (o.sign > (0)::numeric) WHEN '$gte'::text THEN (o.sign >= (0)::numeric) WHEN '$lt'::text THEN (o.sign < (0)::numeric) WHEN '$lte'::text THEN (o.sign <= (0)::numeric) WHEN 'object'::text THEN (jsonb_typeof(v.found) = 'object'::text) WHEN 'array'::text THEN CASE WHEN (jsonb_typeof(v.found) = 'array'::text) THEN (to_jsonb(jsonb_array_length(v.found)) = v.wanted) ELSE NULL::boolean END ELSE NULL::boolean END IS NOT TRUE))));
+    LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE
+    AS $_$
+DECLARE
+    condition jsonb;
+    found jsonb;
+    wanted jsonb;
+    comparison text;
+    sign integer;
+BEGIN
+    FOR place IN 0 .. jsonb_array_length(conditions) - 1 LOOP
+        condition := conditions -> place;
+        found := item;
+        FOR step IN 0 .. jsonb_array_length(condition -> 'path') - 1 LOOP
+            found := found #> ARRAY[condition -> 'path' ->> step];
+        END LOOP;
+        found := coalesce(found, 'null');
+        wanted := condition -> 'wanted';
+        comparison := condition ->> 'comparison';
+        IF comparison IN ('$gt', '$gte', '$lt', '$lte') THEN
+            sign := sign(public.json_number(found) - public.json_number(wanted));
+            IF sign IS NULL AND jsonb_typeof(found) = 'string' AND jsonb_typeof(wanted) = 'string' THEN
+                sign := ((found #>> '{}') COLLATE "C" > (wanted #>> '{}'))::integer
+                      - ((found #>> '{}') COLLATE "C" < (wanted #>> '{}'))::integer;
+            END IF;
+        END IF;
+        IF (CASE comparison
+            WHEN '$eq' THEN found = wanted
+            WHEN '$ne' THEN found <> wanted
+            WHEN '$gt' THEN sign > 0
+            WHEN '$gte' THEN sign >= 0
+            WHEN '$lt' THEN sign < 0
+            WHEN '$lte' THEN sign <= 0
+            WHEN 'object' THEN jsonb_typeof(found) = 'object'
+            WHEN 'array' THEN CASE WHEN jsonb_typeof(found) = 'array' THEN to_jsonb(jsonb_array_length(found)) = wanted END
+            END) IS NOT TRUE THEN
+            RETURN false;
+        END IF;
+    END LOOP;
+    RETURN true;
+END $_$;
 
 CREATE FUNCTION public.item_stamp(metadata json, version bigint) RETURNS text
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
@@ -628,6 +662,10 @@ $$;
 CREATE FUNCTION public.item_value(content text) RETURNS text
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     RETURN CASE WHEN (strpos(content, '\u0000'::text) = 0) THEN content ELSE regexp_replace(content, '(?<!\\)((?:\\\\)*)\\u0000'::text, '\1 '::text, 'g'::text) END;
+
+CREATE FUNCTION public.json_number(given jsonb) RETURNS numeric
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN CASE WHEN ((jsonb_typeof(given) = 'number'::text) OR ((given #>> '{}'::text[]) ~ '^[-+]?([0-9]{1,200}([.][0-9]{0,200})?|[.][0-9]{1,200})([eE][-+]?[0-9]{1,3})?$'::text)) THEN ((given #>> '{}'::text[]))::numeric ELSE NULL::numeric END;
 
 CREATE FUNCTION public.kept_since(source_type text, scope_label text, created_at timestamp with time zone, restated_at timestamp with time zone, updated_at timestamp with time zone) RETURNS timestamp with time zone
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
@@ -2871,6 +2909,8 @@ CREATE INDEX erased_imports_owner ON public.erased_imports USING btree (owner_ma
 
 CREATE INDEX erasure_holds_number ON public.erasure_holds USING btree (hold_id);
 
+CREATE INDEX erasure_holds_of_scopes ON public.erasure_holds USING btree (scope_id) WHERE ((released_at IS NULL) AND (scope_id IS NOT NULL));
+
 CREATE INDEX erasure_holds_open ON public.erasure_holds USING btree (memory_id) WHERE (released_at IS NULL);
 
 CREATE INDEX erasure_holds_scope ON public.erasure_holds USING btree (scope_id) WHERE ((released_at IS NULL) AND (memory_id IS NULL));
@@ -2962,9 +3002,9 @@ ALTER INDEX public.memories_metadata ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX memories_newest ON public.memories USING btree (created_at DESC, first_hlc DESC);
 
-CREATE INDEX memories_newest_general ON public.memories USING btree (created_at DESC, first_hlc DESC) WHERE public.is_general(user_id);
+CREATE INDEX memories_newest_general ON public.memories USING btree (created_at DESC, first_hlc DESC) WHERE (public.is_general(user_id) AND (first_hlc >= 0));
 
-CREATE INDEX memories_newest_items ON public.memories USING btree (agent_id, public.user_key(user_id), COALESCE(put_hlc, hlc) DESC) WHERE ((source_type = 'store-item'::text) AND (deleted_at IS NULL));
+CREATE INDEX memories_newest_items ON public.memories USING btree (agent_id, public.user_key(user_id), COALESCE(put_hlc, hlc) DESC) WHERE ((source_type = 'store-item'::text) AND (deleted_at IS NULL) AND (hlc >= 0));
 
 CREATE INDEX memories_pinned ON public.memories USING btree (agent_id, public.user_key(user_id)) WHERE pinned;
 ALTER INDEX public.memories_pinned ALTER COLUMN 2 SET STATISTICS 0;

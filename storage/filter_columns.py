@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from functools import reduce
 from operator import or_
 from typing import Final, NamedTuple
@@ -17,6 +18,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.filters import CONVERSATION, Filters, repository_of
+from storage.metadata import has_only_numeric_ranges
 from storage.model import NO_DETAILS, MemoryKind, Resident, Visibility
 from storage.text.terms import cached_key, text_cache
 
@@ -207,6 +209,12 @@ def conditions_of(filters: Filters) -> list[Condition]:
     if filters.visibility is not None:
         found.append(IS_GLOBAL.one_of([filters.visibility is Visibility.GLOBAL]))
     return found
+
+
+def may_reject_many(filters: Filters) -> bool:
+    """Whether the columns and indexes can pass many more rows than the filters do."""
+    only_ranges = has_only_numeric_ranges(filters.metadata or "[]")
+    return needs_records(replace(filters, metadata=None) if only_ranges else filters)
 
 
 def needs_records(filters: Filters) -> bool:

@@ -192,6 +192,12 @@ def ordered_comparisons(conditions: str) -> list[tuple[str, str, Scalar]]:
     return [each for each in _conditions(conditions) if each[1] in ORDERS]
 
 
+def has_only_numeric_ranges(conditions: str) -> bool:
+    """Whether each condition is a bound for a number."""
+    triples = _conditions(conditions)
+    return all(each in ORDERS and not isinstance(bound, str) for _, each, bound in triples)
+
+
 @lru_cache(maxsize=64)
 def _conditions(text: str) -> list[tuple[str, str, Any]]:
     return [(key, comparison, wanted) for key, comparison, wanted in _load(text)]

@@ -21,7 +21,7 @@ from node.search.query import now_ms
 from node.search.stages import Stages
 from storage.cold.parts import Selection, knows_all_filters
 from storage.cold.segment import Damaged
-from storage.filter_columns import needs_records
+from storage.filter_columns import may_reject_many
 from storage.kernels.tables import Part, Scope
 from storage.kernels.words import Postings
 from storage.model import MemoryId, Resident
@@ -104,7 +104,7 @@ class Finder:
         self._now_ms = now_ms(context)
         self._passes = ResidentFilter(prepared, self._now_ms)
         self._is_filtered = prepared.filters.has_other_filters
-        self._checks_records = self._is_filtered and needs_records(prepared.filters)
+        self._checks_records = self._is_filtered and may_reject_many(prepared.filters)
         """Whether each candidate is checked, and not only the finalists."""
         self._is_abandoned = False
         self._began_without_cold = False

@@ -47,6 +47,7 @@ from storage.model import (
 from storage.postgres.pool import Database, Tx
 from storage.rows.deletion import scopes, user_scopes
 from storage.rows.memory import memories, memory_lists
+from storage.rows.memory.memories import StoredMemory
 from storage.rows.mesh import subscriptions
 from storage.rows.mesh.feeds import FeedId
 from storage.rows.mesh.subscriptions import WRITE_TIME, Coverage, rights_of
@@ -230,9 +231,12 @@ class Subscriptions:
             ]
 
         async def offer(tx: Tx, page: Sequence[MemoryId]) -> None:
-            await memories.lock_live(tx, page)  # so that an erasure finds the new rows
-            by_id = {each.memory.id: each for each in await memories.with_vectors(tx, page, model)}
-            await self.delivery.catch_up(tx, listener, [by_id[one] for one in page if one in by_id])
+            # They are locked so that an erasure finds the new deliveries.
+            live = {each.id: each for each in await memories.lock_live(tx, page)}
+            vectors = await memory_lists.vectors_of(tx, page, model)
+            found = [each for each in page if each in live and each in vectors]
+            rows = [StoredMemory(live[each], vectors[each]) for each in found]
+            await self.delivery.catch_up(tx, listener, rows)
 
         ids = [*stored]
         if not listener.takes_any_subject:

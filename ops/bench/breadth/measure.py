@@ -10,18 +10,20 @@ import re
 import shutil
 import statistics
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
 from rich.console import Console
 
+from ops.bench.bench_node import has_chosen_index
 from ops.bench.breadth import filling, memory
 from ops.bench.breadth.call import Call
 from ops.bench.breadth.calls import chats, interfaces, knowledge, memories, privacy, teams
 from ops.bench.breadth.store import Cost, Store
 from ops.bench.result import Result
+from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import await_exit
 from ops.tooling.corpus import real_texts
 
@@ -60,6 +62,10 @@ COMPARISONS: Final = (
 MOST_MEMORY: Final = 30
 TURNS: Final = 5
 TURNS_OF_SLOW_CALLS: Final = 3
+WARM_UP_CALLS: Final = 12
+"""PostgreSQL plans the first five executions of a statement on each connection anew."""
+PATIENCE_S: Final = 30
+"""How long a turn waits for background work to end."""
 SLOW_MS: Final = 100
 TURN_MS: Final = 40
 """A cheap call is repeated within a turn until it has cost this much."""
@@ -106,7 +112,15 @@ def _prepare(store: Store) -> None:
     store.open()
     filling.fill(store)
     store.wait_until_idle(120, idle_s=3)
+    wait_until(lambda: _has_tried_its_graph(store), 600, "the trial of the graph")
     store.sql("VACUUM ANALYZE")
+
+
+def _has_tried_its_graph(store: Store) -> bool:
+    """Searches make a large node build and try a graph, whose cost no call should get."""
+    for _ in range(50):
+        store.main.recall(store.question(), fast=True)
+    return has_chosen_index(store.node.api.get("/api/status"))
 
 
 def _calls(store: Store, part: str) -> Iterator[Call]:
@@ -136,11 +150,10 @@ def _measure_all(
 
 
 def _measure(stores: Sequence[Store], calls: Sequence[Call]) -> list[Cost]:
-    """The first turn does not count: in it, the node fills caches and prepares statements."""
     pairs = list(zip(stores, calls, strict=True))
-    first_ms = [_turn(store, call, turn=0, repeats=1).total for store, call in pairs]
-    is_slow = max(first_ms) > SLOW_MS
-    repeats = 1 if calls[0].prepare else round(TURN_MS / min(first_ms))
+    warm_ms = [_warm_up(store, call) for store, call in pairs]
+    is_slow = max(warm_ms) > SLOW_MS
+    repeats = 1 if calls[0].prepare else round(TURN_MS / min(warm_ms))
     repeats = min(max(repeats, 1), MOST_REPEATS)
     turns = [
         [_turn(store, call, turn, repeats) for store, call in pairs]
@@ -149,12 +162,25 @@ def _measure(stores: Sequence[Store], calls: Sequence[Call]) -> list[Cost]:
     return [_median(costs) for costs in zip(*turns, strict=True)]
 
 
+def _warm_up(store: Store, call: Call) -> float:
+    """Let the node fill its caches and settle on its plans; returns the cost of the last call."""
+    store.restart_questions(0)
+    for _ in range(WARM_UP_CALLS):
+        cost_ms = _cost(store, call.ready(), 1).total
+        if cost_ms > SLOW_MS:
+            break
+    return cost_ms
+
+
 def _turn(store: Store, call: Call, turn: int, repeats: int) -> Cost:
-    """The cost of one call."""
     store.restart_questions(turn)
     work = call.ready()
-    if call.prepare or not turn:
-        store.wait_until_idle(2, idle_s=0.05)
+    store.wait_until_idle(PATIENCE_S, idle_s=0.05)
+    return _cost(store, work, repeats)
+
+
+def _cost(store: Store, work: Callable[[], object], repeats: int) -> Cost:
+    """The cost of one call."""
     meter = store.meter()
     for _ in range(repeats):
         work()

@@ -35,6 +35,8 @@ def page(store: Store) -> Iterator[Call]:
     yield Call("page, agents", partial(store.get, "/api/agents"), Job.TENFOLD)
     yield Call("page, newest of an agent", partial(store.get, "/api/memories", **newest))
     yield Call("page, map", draw_map, Job.TENFOLD)
+    audit = partial(store.post, "/api/audit/graph", repair=False)
+    yield Call("audit of the index", audit, Job.EVERY_ROW)
     for route in ("/health", "/metrics", "/api/status", "/api/members", "/api/projects"):
         yield Call(f"GET {route}", partial(store.get, route))
 

@@ -38,7 +38,6 @@ def graph(store: Store) -> Iterator[Call]:
         "hygiene": partial(get, "/api/knowledge/hygiene"),
         "consolidate": partial(post, "/api/ontology/consolidate"),
         "duplicates": partial(post, "/api/ontology/proposals/repair/duplicates"),
-        "audit": partial(store.post, "/api/audit/graph", repair=False),
     }
     for name, work in whole_graph.items():
         yield Call(f"graph, {name}", work, Job.EVERY_ROW)

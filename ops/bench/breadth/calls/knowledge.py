@@ -27,13 +27,13 @@ def graph(store: Store) -> Iterator[Call]:
     )
     yield Call("graph, add a claim", add_claim)
     yield Call("graph, add an entity", add_entity)
-    for name in ("constellation", "communities"):
-        yield Call(f"graph, {name}", partial(get, f"/api/knowledge/{name}"))
+    yield Call("graph, constellation", partial(get, "/api/knowledge/constellation"))
     for name in ("contradictions", "proposals"):
         yield Call(f"graph, {name}", partial(get, f"/api/ontology/{name}"))
     whole_graph = {
         "find an entity": partial(get, "/api/knowledge/entities", q="ing 17", limit=10),
         "counts": partial(get, "/api/knowledge/stats"),
+        "communities": partial(get, "/api/knowledge/communities"),
         "network": partial(get, "/api/knowledge/network", limit=10_000),
         "hygiene": partial(get, "/api/knowledge/hygiene"),
         "consolidate": partial(post, "/api/ontology/consolidate"),

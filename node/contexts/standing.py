@@ -15,7 +15,7 @@ from node.search.hits import PATH_SEPARATOR
 from node.search.known_claims import ReadClaims
 from node.search.recall import RecallResult
 from node.search.verdicts import NO_VERDICT, Ending
-from storage.filters import NO_FILTERS, Filters, passes
+from storage.filters import NO_FILTERS, Filters, passes, visible
 from storage.model import NO_DETAILS, MemoryId, Resident, Viewer, Visibility, to_ms
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import claim_sources
@@ -88,8 +88,14 @@ async def _claims_with_versions(
     names = [*USER_NAMES, canonical(viewer.user_id or "")]
     found = await standing.claims(tx, viewer, names, as_of)
     versions = await claim_sources.versions(tx, [each.id for each in found]) if found else {}
-    live = [each for each in found if each.id in versions]
-    return ReadClaims([(entries.resident(versions[x.id].memory), x) for x in live], versions)
+    residents = {key: entries.resident(each.memory) for key, each in versions.items()}
+    now_ms = to_ms(entries.context.now())
+    readable = {
+        key: versions[key]
+        for key, each in residents.items()
+        if visible(each, viewer, now_ms, superseded=True)
+    }
+    return ReadClaims([(residents[x.id], x) for x in found if x.id in residents], readable)
 
 
 def declared_profile(

@@ -96,7 +96,7 @@ async def verdicts_on(
 ) -> Verdicts | None:
     """The verdicts that say anything; None if the database does not answer in time.
 
-    `known` has the result of `claim_sources.versions` for some claims.
+    `known` has the result of `claim_sources.versions` for some claims that the viewer may see.
     """
     if not context.graph_owners:
         return {}
@@ -105,14 +105,13 @@ async def verdicts_on(
         return {}
     unknown = [each for each in shown.values() if each.id not in known or each.type != CLAIM]
     stated: list[StatedClaim] = []
-    versions = dict(known) if len(unknown) < len(shown) else {}
+    versions: dict[MemoryId, Version] = {}
     if unknown:
         try:
             with trio.fail_after(QUERY_S):
-                stated, read = await context.db.read_committed(_read, unknown)
+                stated, versions = await context.db.read_committed(_read, unknown)
         except (MnemeshError, trio.TooSlowError):
             return None
-        versions |= read
     now = context.now()
     readable = {
         key: each
@@ -121,6 +120,8 @@ async def verdicts_on(
             Resident.of(each.memory, context.node.node_id), viewer, to_ms(now), superseded=True
         )
     }
+    if len(unknown) < len(shown):
+        readable = {**known, **readable}
     return _Judge(readable, as_of, now).verdicts(shown, stated)
 
 

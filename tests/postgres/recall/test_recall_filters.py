@@ -130,7 +130,7 @@ async def test_a_caller_has_one_slow_search_at_a_time(world: World, monkeypatch)
     monkeypatch.setattr(finder, "INLINE_S", -1.0)
     ann = await world.agent("ann")
     await world.store(ann, "the harbour opens", metadata=metadata_text({"year": 2024}))
-    recent = Filters(metadata=conditions_text({"year": {"$gte": 2024}}))
+    recent = Filters(metadata=conditions_text({"year": {"$ne": 2020}}))
     ended = trio.Event()
 
     async def search(task_status: trio.TaskStatus[None]) -> None:
@@ -152,7 +152,7 @@ async def test_a_search_that_was_too_late_is_not_repeated(world: World, monkeypa
     monkeypatch.setattr(finder, "INLINE_S", -1.0)
     ann = await world.agent("ann")
     await world.store(ann, "the harbour opens", metadata=metadata_text({"year": 2024}))
-    recent = Filters(metadata=conditions_text({"year": {"$gte": 2024}}))
+    recent = Filters(metadata=conditions_text({"year": {"$ne": 2020}}))
     world.context.residency.state.mark_cold()
     world.context.cold.report_damage(OSError())
     late = await world.recall(ann, "harbour", filters=recent, deadline_s=1e-9)

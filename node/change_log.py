@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from cachetools import LRUCache
 
+from node.process.fair_queue import CallerLocks
 from storage.memory_changes import MemoryChanges
 from storage.model import MemoryId
 
@@ -21,6 +22,8 @@ MAX_UNFINISHED: Final = MAX_IDS // 10
 class Bookmark(NamedTuple):
     """Where a reader has stopped."""
 
+    conditions: Hashable
+    """What it has read with. It must begin again with any others."""
     position: int
     at: datetime
     unfinished: Collection[MemoryId]
@@ -38,6 +41,8 @@ class ChangeLog:
         self._bookmarks: LRUCache[Hashable, Bookmark] = LRUCache(
             MAX_IDS, lambda each: 10 + len(each.unfinished)
         )
+        self.readers = CallerLocks()
+        """A reader holds its lock from `resume` to `save`."""
 
     def note(self, changes: MemoryChanges) -> None:
         """Add a commit."""
@@ -51,14 +56,15 @@ class ChangeLog:
 
     def save(self, reader: Hashable, bookmark: Bookmark) -> None:
         """Keep a reader's bookmark, unless it has too much left to read."""
-        self._bookmarks.pop(reader, None)
         if len(bookmark.unfinished) <= MAX_UNFINISHED:
             self._bookmarks[reader] = bookmark
 
-    def resume(self, reader: Hashable) -> Bookmark | None:
-        """The reader's bookmark with all later changes as unfinished; None if those are unknown."""
-        saved = self._bookmarks.get(reader)
-        if saved is None or self.position - saved.position > len(self._ids):
+    def resume(self, reader: Hashable, conditions: Hashable) -> Bookmark | None:
+        """Take a reader's bookmark, with all later changes as unfinished, if those are known."""
+        saved = self._bookmarks.pop(reader, None)
+        if saved is None or saved.conditions != conditions:
+            return None
+        if self.position - saved.position > len(self._ids):
             return None
         changed = islice(reversed(self._ids), self.position - saved.position)
         return saved._replace(position=self.position, unfinished={*saved.unfinished, *changed})

@@ -69,14 +69,26 @@ async def take_news(
     ScopeErased and UserRestricted.
     """
     position = _position_of(context, agent)
+    async with context.change_log.readers.take(position.feed):
+        return await _take_news(context, agent, position, filters, fitting)
+
+
+async def _take_news(
+    context: IndexContext,
+    agent: AgentProfile,
+    position: Position,
+    filters: Filters,
+    fitting: Fitting,
+) -> News:
     log = context.change_log
     term = context.db.lock.term if context.db.lock else 0
-    reader = position.feed, position.viewer, filters, term
+    conditions = position.viewer, filters, term
     now = context.now()
-    bookmark = log.resume(reader)
+    bookmark = log.resume(position.feed, conditions)
     if bookmark is not None and not bookmark.at <= now < bookmark.read_all_at + REVIEW_AFTER:
         bookmark = None
-    reached = Bookmark(log.position, now, (), bookmark.read_all_at if bookmark else now)
+    read_all_at = bookmark.read_all_at if bookmark else now
+    reached = Bookmark(conditions, log.position, now, (), read_all_at)
 
     async def take(tx: Tx) -> tuple[News, list[MemoryId]]:
         """The news, and all memories that differed from what the agent knew."""
@@ -102,7 +114,7 @@ async def take_news(
         return News(shown, len(items) - len(shown), is_first), differing
 
     taken, differing = await context.db.transact(take)
-    log.save(reader, reached._replace(unfinished=differing))
+    log.save(position.feed, reached._replace(unfinished=differing))
     return taken
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -24,7 +25,7 @@ from node.contexts.library import shelves
 from node.contexts.tables import Tables, View
 from node.contexts.tokens import CHARS_PER_TOKEN
 from node.memory.writing.drafts import DEFAULT_TYPE
-from storage.filter_columns import TYPE
+from storage.filter_columns import TYPE, needs_records
 from storage.filters import in_repository
 from storage.kernels.tables import Scope
 from storage.kernels.vectors import Centred, cosines_at
@@ -86,6 +87,7 @@ class Reading(NamedTuple):
     """Read nothing, unless the question names a type that some memory has."""
     known_size: int = 0
     """Read nothing if the library has no more memories than these, which were considered."""
+    only_hits: bool = False
 
 
 class _Picked(NamedTuple):
@@ -102,6 +104,12 @@ async def read_library(tables: Tables, wanted: Reading) -> Found:
         return Found(0)
     picked = await tables.columns(partial(_pick, tables, wanted), _only_hits)
     records = await tables.allowed_records(picked.memories)
+    has_hidden_filter = needs_records(replace(tables.filters, as_of=None))
+    if has_hidden_filter and 2 * records.count(None) > len(records):
+        # The rejected texts have set the measure for the others. The hits have passed the filters.
+        among_hits = partial(_pick, tables, wanted._replace(only_hits=True))
+        picked = await tables.columns(among_hits, _only_hits)
+        records = await tables.allowed_records(picked.memories)
     items = [
         Item(record, *values)
         for record, values in zip(records, picked.values, strict=True)
@@ -126,6 +134,8 @@ def _pick(tables: Tables, wanted: Reading, view: View) -> _Picked:
     query = tables.queries[0]
     words = _searched_words(query.question)
     places = scope.with_traits(LISTED)
+    if wanted.only_hits:
+        places = places[np.isin(places, view.given)]
     rows = {name: column_at(scope, name, places) for name in shelves.ROW_NAMES}
     is_in_library = shelves.are_in_library(rows)
     places = places[is_in_library]

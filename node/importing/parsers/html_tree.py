@@ -7,7 +7,7 @@ takes time in proportion to the depth, and to the square of the number of attrib
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Iterator
 from io import StringIO
 from itertools import islice
@@ -56,12 +56,13 @@ _PLAIN_FONT: Final = re.compile(
     rf"<font(?:\s*+(?:color|size|face)\s*+{_VALUE})*+\s*", re.IGNORECASE
 )
 """It changes nothing that a memory keeps."""
+_CONCEALING: Final = re.compile(r"hidden|display\s*:\s*none|line-through", re.IGNORECASE)
 
 
 def parse(markup: str) -> LexborHTMLParser:
     """The tree of a page. Raises TextError beyond the limits."""
-    if names := _left_open(markup):
-        markup = _without_nesting(markup, names)
+    if starts := _left_open(markup):
+        markup = _without_nesting(markup, starts)
     _check_limits(markup)
     # With events, each option of a `select` makes the parser look at all the others.
     options = LexborDocumentOptions.WO_EVENTS
@@ -81,34 +82,47 @@ def _check_attributes(text: str) -> None:
         raise TextError(f"has a tag with more than the limit of {MAX_ATTRIBUTES:,} attributes")
 
 
-def _left_open(markup: str) -> set[str]:
-    """The names of the inline elements that a page keeps opening without closing them."""
-    opened = Counter[str]()
+def _left_open(markup: str) -> set[int]:
+    """Where the inline elements begin that a page keeps opening without closing them."""
+    opened: dict[str, deque[int]] = {name: deque() for name in _MOST_OPEN}
     names = set()
+    starts = set()
     for name, tag in _tags(markup):
-        if name in _MOST_OPEN:
-            opened[name] = max(opened[name] - 1, 0) if tag["end"] else opened[name] + 1
-            if opened[name] > _MOST_OPEN[name]:
-                names.add(name)
-    return names
+        if name not in opened:
+            continue
+        if not tag["end"]:
+            opened[name].append(tag.start())
+        elif opened[name]:
+            opened[name].pop()
+        if len(opened[name]) > _MOST_OPEN[name]:
+            names.add(name)
+            starts.add(opened[name].popleft())
+    return starts.union(*(opened[name] for name in names))
 
 
-def _without_nesting(markup: str, names: set[str]) -> str:
-    """The page, in which an element with one of these names ends where the next one begins."""
+def _without_nesting(markup: str, starts: set[int]) -> str:
+    """The page, in which each of these elements ends where the next one of its name begins.
+
+    One that hides or strikes out its text stays open, so that it covers all that a browser's does.
+    """
     mended = StringIO()
     opened = set[str]()
     done = 0
     for name, tag in _tags(markup):
-        if name not in names:
+        if tag.start() not in starts:
             continue
         mended.write(markup[done : tag.start()])
+        done = tag.end() + len(">")
+        if tag["rest"].endswith("/"):  # XHTML's empty element
+            mended.write(f"{tag[0]}></{name}>")
+            continue
         if name in opened:
             mended.write(f"</{name}>")
             opened.remove(name)
-        if not tag["end"] and not _PLAIN_FONT.fullmatch(tag[0]):
+        if not _PLAIN_FONT.fullmatch(tag[0]):
             mended.write(f"{tag[0]}>")
-            opened.add(name)
-        done = tag.end() + len(">")
+            if not _CONCEALING.search(tag["rest"]):
+                opened.add(name)
     mended.write(markup[done:])
     return mended.getvalue()
 

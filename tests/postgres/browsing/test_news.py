@@ -179,3 +179,11 @@ async def test_a_later_call_compares_only_what_has_changed(team: Edge, monkeypat
     team.world.pass_time(hours=1)
     assert await changes(team) == []
     assert compared == [{added, expiring}, None]
+
+
+async def test_rights_that_return_to_an_earlier_state_are_news_again(team: Edge) -> None:
+    shared = await note(team, "The gate opens at six")
+    await news(team)
+    for policy, change in [("isolated", "removed"), ("shared", "added")] * 2:
+        await team.post("/api/agents", {"name": "bob", "project": "team", "read_policy": policy})
+        assert await changes(team) == [(change, shared)]

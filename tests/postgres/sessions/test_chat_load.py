@@ -212,3 +212,17 @@ async def test_documents_that_may_be_cut_short_are_marked(edge: Edge) -> None:
     found = await post(edge, "context", query="When does the gate open?")
     assert "at six" in found["text"]
     assert "cold: not searched" in found["degraded"]
+
+
+@pytest.mark.parametrize("wanted", [{"metadata": {"state": {"$ne": "done"}}}, {"not_tags": "done"}])
+async def test_notes_that_a_filter_rejects_do_not_outweigh_the_others(edge: Edge, wanted) -> None:
+    def note(content, state):
+        return {"content": content, "tags": [state], "metadata": {"state": state}}
+
+    done = [note(f"The build of the service {n}", "done") for n in range(300)]
+    is_open = "Ann still waits for the build of the service, which failed twice on the old machine"
+    await post(edge, "memory/remember/batch", memories=[*done, note(is_open, "open")])
+    await make_cold(edge)
+    for _ in range(2):  # the first call loads the hit into RAM
+        found = await post(edge, "context", query="build of the service", filters=wanted)
+        assert [each["content"] for each in found["parts"]] == [is_open]

@@ -130,9 +130,9 @@ async def test_a_page_is_bounded_in_number_and_in_bytes(port: Port) -> None:
     world = port.edge.world
     project, (ada, bob) = await sailors(world, "ada", "bob")
     await announce(world, ada, project, SEA)
-    await pending(port.edge, 39)
+    await pending(port.edge, 2 * PAGE + 7)
     feed = Feed(world.context, lambda: bob, 0)
-    assert [len(await feed.read(1_000, 5.0)) for _ in range(3)] == [PAGE, PAGE, 40 - 2 * PAGE]
+    assert [len(await feed.read(1_000, 5.0)) for _ in range(3)] == [PAGE, PAGE, 8]
     last = feed.after
     await announce(world, ada, project, f"{SEA}, " * 11_000)
     await pending(port.edge, 7, behind=last)

@@ -23,6 +23,7 @@ from node.a2a.skills import SKILLS
 from node.access.tokens import Permission
 from node.api.operation import Operation
 from node.api.table import OPERATIONS
+from node.cli import transport
 from node.cli.main import cli
 from node.mcp.catalog import TOOLS
 from tests.support.a2a_calls import refused_for, rpc, task
@@ -258,13 +259,13 @@ async def test_every_request_of_a_command_names_its_user(
     seeded = await seed(served)
     before = await rows_of_owner(served)
     sent: list[httpx.Request] = []
-    send = httpx.Client.send
+    send = transport.Address.send
 
-    def recorded(client: httpx.Client, request: httpx.Request, **options: Any) -> httpx.Response:
-        sent.append(request)
-        return send(client, request, **options)
+    def recorded(address: transport.Address, request: transport.Request) -> transport.Response:
+        sent.append(httpx.Request(request.method, request.path, content=request.body))
+        return send(address, request)
 
-    monkeypatch.setattr(httpx.Client, "send", recorded)
+    monkeypatch.setattr(transport.Address, "send", recorded)
     file = tmp_path / "lines.jsonl"
     file.write_text('{"content": "A line", "operation": "pin_entity", "payload": {}}\n')
     memory = seeded.values["id"][0]

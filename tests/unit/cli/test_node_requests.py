@@ -262,7 +262,7 @@ def test_the_scheme_of_a_url_has_any_case_or_is_left_out(url: str) -> None:
 
 
 def test_a_failed_step_of_retention_is_an_error() -> None:
-    with a_node_that_says([(200, [{}]), (200, [{"failedSteps": ["history"]}])]) as (url, _):
+    with a_node_that_says([(200, [{"failedSteps": ["history"]}])]) as (url, _):
         done = CliRunner().invoke(cli, ["retention", "run", "--url", url])
     assert (done.exit_code, done.stderr) == (
         1,
@@ -272,7 +272,7 @@ def test_a_failed_step_of_retention_is_an_error() -> None:
 
 def test_a_run_of_retention_says_what_is_still_due() -> None:
     left = {"retention": [{"due": 440, "held": 5}, {"due": None, "held": None}]}
-    answers = [(200, [left]), (200, [{"failedSteps": []}]), (200, [left])]
+    answers = [(200, [{"failedSteps": []}]), (200, [left])]
     with a_node_that_says(answers) as (url, _):
         done = CliRunner().invoke(cli, ["retention", "run", "--url", url])
     assert (done.exit_code, done.stderr.split(";")[0]) == (0, "435 rows are still due")

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from mnemesh.client.attempts import HEAD_START_S, READY_S, Attempts
 from mnemesh.client.repeatable import BY_PATH, LATE_WRITE, TIME_HEADER, TRANSIENT, is_repeatable
@@ -25,6 +25,13 @@ FAILOVER_S: Final = 30.0
 """Seconds for which a request waits for an address that serves it."""
 WATCH_S: Final = 1.0
 GATEWAY: Final = (502, 503, 504)
+
+
+class Fault(NamedTuple):
+    """Why an address does not serve."""
+
+    reason: str
+    is_lasting: bool  # waiting does not help
 
 
 class Failover:
@@ -47,7 +54,7 @@ class Failover:
         effect = ""
         while True:
             started = time.monotonic()
-            fault = "" if started < self._trusted_until else self._choose()
+            fault = "" if started < self._trusted_until else self._choose(effect)
             if fault:
                 attempts.note_outage(started)
             else:
@@ -88,11 +95,14 @@ class Failover:
     def _note_time(self, response: Response) -> None:
         self._node_time = int(response.headers.get(TIME_HEADER.lower(), self._node_time))
 
-    def _choose(self) -> str:
-        """Make the first ready address the current one; else returns what is wrong with each."""
+    def _choose(self, effect: str) -> str:
+        """Make the first ready address the current one; else returns what is wrong with each.
+
+        Raises NoneServed if waiting can help with none of them; its text ends with `effect`.
+        """
         order = sorted(self._addresses, key=lambda address: address is not self._current)
-        answers: queue.SimpleQueue[tuple[Address, Future[str]]] = queue.SimpleQueue()
-        faults: dict[Address, str] = {}
+        answers: queue.SimpleQueue[tuple[Address, Future[Fault | None]]] = queue.SimpleQueue()
+        faults: dict[Address, Fault] = {}
         while len(faults) < len(self._addresses):
             if order:
                 asked = order.pop(0)
@@ -104,18 +114,22 @@ class Failover:
                     self._current = address
                     return ""
                 faults[address] = fault
-        return "; ".join(f"{address.url}: {faults[address]}" for address in self._addresses)
+        reasons = "; ".join(f"{each.url}: {faults[each].reason}" for each in self._addresses)
+        if all(fault.is_lasting for fault in faults.values()):
+            raise NoneServed(reasons + effect)
+        return reasons
 
-    def _fault(self, address: Address, probe: str = "/ready") -> str:
-        """Why an address does not serve; empty if it does."""
+    def _fault(self, address: Address, probe: str = "/ready") -> Fault | None:
+        """Why an address does not serve; None if it does."""
         try:
             response = address.send(Request("GET", probe, {}, None, READY_S))
             response.read()
         except TransportError as error:
-            return str(error)
-        if response.is_success:
-            self._note_time(response)
-        return "" if response.is_success else _reason(response)
+            return Fault(str(error), is_lasting=error.is_untrusted)
+        if not response.is_success:
+            return Fault(response.redirect or _reason(response), is_lasting=bool(response.redirect))
+        self._note_time(response)
+        return None
 
     def _watched(self, address: Address, request: Request) -> Response:
         """The response of one address. Raises TransportError when its process stops answering."""
@@ -149,8 +163,8 @@ def _in_thread[T](work: Callable[[], T]) -> Future[T]:
     return future
 
 
-def _report(
-    answers: queue.SimpleQueue[tuple[Address, Future[str]]], address: Address, answer: Future[str]
+def _report[T](
+    answers: queue.SimpleQueue[tuple[Address, Future[T]]], address: Address, answer: Future[T]
 ) -> None:
     answers.put((address, answer))
 

@@ -77,7 +77,7 @@ Method: TypeAlias = Callable[Concatenate[Api, P], Any]
 
 
 class Node:
-    """HTTP client for one node. A response of 400 or above is raised as Failure.
+    """HTTP client for one node. A redirect or a refusal is raised as Failure.
 
     `url` may have the addresses of several processes of the node, separated by commas.
     `certificate` pins the node's certificate (PEM); without it, normal HTTPS verification applies.
@@ -121,7 +121,7 @@ class Node:
         return read_json(self.checked(self.request(**request, timeout=LONG_TIMEOUT_S)))
 
     def send[**P](self, method: Method[P], /, *args: P.args, **fields: P.kwargs) -> Response:
-        """Run an operation and return the response, whatever its status."""
+        """Run an operation and return the response, even a refusal."""
         return self.request(**method(_REQUESTS, *args, **fields))
 
     def stream[**P](
@@ -207,18 +207,18 @@ class Node:
             raise Failure(NOT_UTF8) from error
         except TransportError as error:
             if not started:
-                raise self._not_reachable() from error
+                raise self._not_reachable(error) from error
             raise Failure(f"{self.url}: the connection was lost", self._unreachable) from error
 
     def request(self, method: str, path: str, **content: Any) -> Response:
-        """Send a request and return the response, whatever its status. Raises Failure if none."""
+        """Send a request and return the response, even a refusal. Raises Failure if none."""
         try:
             response = self._send(_request(method, path, **content))
             response.read()
         except TransportError as error:
             if error.is_timeout:
                 raise NoAnswer(f"{self.url} did not respond in time", self._unreachable) from error
-            raise self._not_reachable() from error
+            raise self._not_reachable(error) from error
         return response
 
     def _send(self, request: Request) -> Response:
@@ -237,11 +237,17 @@ class Node:
     def _send_with(self, bearer: str | None, request: Request) -> Response:
         headers = {"Authorization": f"Bearer {bearer}"} if bearer else {}
         try:
-            return self._address.send(request._replace(headers={**request.headers, **headers}))
+            response = self._address.send(request._replace(headers={**request.headers, **headers}))
         except NoneServed as error:
             raise Failure(str(error), self._unreachable) from error
+        if response.redirect:
+            response.read()
+            raise Failure(f"{self.url}: {response.redirect}; give the node's address with --url")
+        return response
 
-    def _not_reachable(self) -> Failure:
+    def _not_reachable(self, error: TransportError) -> Failure:
+        if error.is_untrusted:
+            return Failure(f"{self.url}: {error}", self._unreachable)
         return Failure(
             f"no node is responding at {self.url}; start one with `mnemesh up`, or specify one "
             "with --url or --path",

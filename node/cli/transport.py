@@ -42,8 +42,11 @@ class TransportError(Exception):
 
     def __init__(self, cause: Exception, *, was_sent: bool = True) -> None:
         self.is_timeout = isinstance(cause, TimeoutError)
+        self.is_untrusted = isinstance(cause, ssl.SSLCertVerificationError)
         self.was_sent = was_sent
         reason = "the connection was lost" if was_sent else str(cause)
+        if isinstance(cause, ssl.SSLCertVerificationError):
+            reason = f"its certificate is not trusted: {cause.verify_message}"
         super().__init__("no answer" if self.is_timeout else reason)
 
 
@@ -67,6 +70,14 @@ class Response:
     @property
     def is_success(self) -> bool:
         return 200 <= self.status_code < 300
+
+    @property
+    def redirect(self) -> str:
+        """Describes a redirect, which is never followed; empty for any other response."""
+        if not 300 <= self.status_code < 400:
+            return ""
+        target = quote(self.headers.get("location", ""), safe=URL_SIGNS + "[]#")
+        return f"it redirects to {target or 'another address'} (HTTP {self.status_code})"
 
     def read(self) -> bytes:
         """The whole body."""

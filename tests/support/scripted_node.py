@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import ssl
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -44,7 +45,9 @@ def _encoded(line: object) -> bytes:
 
 
 @contextmanager
-def a_node_that_says(script: Script) -> Iterator[tuple[str, list[str]]]:
+def a_node_that_says(
+    script: Script, tls: ssl.SSLContext | None = None
+) -> Iterator[tuple[str, list[str]]]:
     """A server that answers each request with the next status and lines; its URL and what came."""
     asked: list[str] = []
     left = iter(script)
@@ -59,6 +62,8 @@ def a_node_that_says(script: Script) -> Iterator[tuple[str, list[str]]]:
             self.send_response(status)
             if status == 429:
                 self.send_header("Retry-After", "7")
+            if 300 <= status < 400:
+                self.send_header("Location", "/moved")
             self.end_headers()
             self.wfile.write(b"".join(map(_encoded, lines)))
 
@@ -70,10 +75,13 @@ def a_node_that_says(script: Script) -> Iterator[tuple[str, list[str]]]:
             """Requests are in `asked`."""
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Answers) as server:
+        if tls is not None:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        scheme = "http" if tls is None else "https"
         serving = threading.Thread(target=server.serve_forever)
         serving.start()
         try:
-            yield f"http://127.0.0.1:{server.server_address[1]}", asked
+            yield f"{scheme}://127.0.0.1:{server.server_address[1]}", asked
         finally:
             server.shutdown()
             serving.join()

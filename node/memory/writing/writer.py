@@ -54,7 +54,7 @@ from storage.rows.deletion.user_scopes import UserRestricted
 from storage.rows.maintenance import memory_jobs
 from storage.rows.memory import duplicates, memories, new_memories
 from storage.rows.memory.corrections import Mark
-from storage.rows.memory.duplicates import Repeats
+from storage.rows.memory.duplicates import KeyedWrite, Repeats
 from storage.rows.memory.new_memories import NewMemory
 
 MAX_CONFLICTS = 4
@@ -583,12 +583,13 @@ async def _count_repeats(
         equal = outcome.memory
         before = repeats.get(equal.id, Repeats())
         is_restated = before.is_restated or _is_restatement(memory, equal, now)
-        is_repeat = memory.content_hash == equal.content_hash and not _is_retry(memory, equal)
-        repeated_by = before.repeated_by or (memory.updated_by if is_repeat else None)
-        keys = before.keys
-        if is_repeat and memory.idempotency_key is not None:
-            keys += (memory.idempotency_key,)
-        repeats[equal.id] = Repeats(before.times + 1, is_restated, repeated_by, keys)
+        has_same_text = memory.content_hash == equal.content_hash
+        repeated_by, keyed = before.repeated_by, before.keyed
+        if memory.idempotency_key is None and has_same_text:
+            repeated_by = repeated_by or memory.updated_by
+        if memory.idempotency_key is not None and not _is_retry(memory, equal):
+            keyed += (KeyedWrite(memory.idempotency_key, memory.updated_by, has_same_text),)
+        repeats[equal.id] = Repeats(before.times + 1, is_restated, repeated_by, keyed)
         seen_count = equal.seen_count + before.times + 1
         restated_at = now if is_restated else equal.restated_at
         row = replace(equal, seen_count=seen_count, restated_at=restated_at)

@@ -28,13 +28,21 @@ class GivenText(NamedTuple):
     created_at: datetime | None
 
 
+class KeyedWrite(NamedTuple):
+    """A write that has found a memory which was not stored under its idempotency key."""
+
+    key: str
+    actor: str | None
+    has_same_text: bool
+
+
 class Repeats(NamedTuple):
     """How a batch has repeated one memory."""
 
     times: int = 0
     is_restated: bool = False
-    repeated_by: str | None = None  # the actor for its history, if a repeat was more than a retry
-    keys: tuple[str, ...] = ()  # the idempotency keys of those repeats
+    repeated_by: str | None = None  # the actor for its history, if the text came again without a key
+    keyed: tuple[KeyedWrite, ...] = ()
 
 
 async def stored_texts(tx: Tx, texts: Mapping[int, GivenText]) -> set[int]:
@@ -111,14 +119,16 @@ def _identities(given: Sequence[Memory]) -> dict[str, Any]:
 async def count_repeats(tx: Tx, repeats: Mapping[MemoryId, Repeats], now: datetime) -> None:
     """Raise the counts of how often locked memories were stored.
 
-    A memory's first repeat with a `repeated_by` becomes an event in its history, as does each one
-    with an idempotency key.
+    A memory's first repeat with a `repeated_by` becomes an event in its history, as does each
+    keyed write.
     """
-    keyed = [(memory_id, key) for memory_id, each in repeats.items() for key in each.keys]
+    keyed = [(memory_id, write) for memory_id, each in repeats.items() for write in each.keyed]
     await tx.execute(
         SQL.count_repeats,
         keyed_ids=[memory_id for memory_id, _ in keyed],
-        keys=[key for _, key in keyed],
+        keys=[write.key for _, write in keyed],
+        actors=[write.actor for _, write in keyed],
+        same_texts=[write.has_same_text for _, write in keyed],
         ids=[*repeats],
         id_texts=[*map(id_text, repeats)],
         times=[each.times for each in repeats.values()],

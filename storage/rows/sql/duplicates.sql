@@ -91,7 +91,7 @@ LATERAL (
 -- name: count_repeats
 -- Count repeated stores of memories, each given once. With `repeated_by`, note it in the history, unless an
 -- earlier repeat is there. The caller has locked the rows, so concurrent repeats see each other.
--- A repeat with an idempotency key is always noted, since a removal marks that key too.
+-- A write with an idempotency key is always noted, even with another text, since a removal marks that key too.
 WITH seen AS (
     UPDATE memories m SET seen_count = m.seen_count + g.times,
                           restated_at = CASE WHEN g.is_restated THEN :now::timestamptz ELSE m.restated_at END
@@ -102,9 +102,14 @@ WITH seen AS (
               jsonb_build_object('dedupedExistingId', g.id_text) AS note
 )
 INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, changed_by, reason, metadata, created_at)
-SELECT s.id, s.agent_id, s.project_id, s.user_id, 'none', s.repeated_by, 'the same text was stored again',
-       s.note || jsonb_strip_nulls(jsonb_build_object('idempotencyKey', k.key)), :now
-FROM seen s LEFT JOIN unnest((SELECT :keyed_ids::bytea[]), (SELECT :keys::text[])) AS k (id, key) ON k.id = s.id
-WHERE s.repeated_by IS NOT NULL
-  AND (k.key IS NOT NULL
-       OR NOT EXISTS (SELECT FROM memory_history h WHERE h.memory_id = s.id AND h.metadata @> s.note OFFSET 0));
+SELECT s.id, s.agent_id, s.project_id, s.user_id, 'none', e.actor,
+       CASE WHEN e.has_same_text THEN 'the same text was stored again' ELSE 'another text was sent for its source' END,
+       CASE WHEN e.has_same_text THEN s.note ELSE '{}' END || jsonb_strip_nulls(jsonb_build_object('idempotencyKey', e.key)), :now
+FROM seen s JOIN (
+    SELECT * FROM unnest((SELECT :keyed_ids::bytea[]), (SELECT :keys::text[]), (SELECT :actors::text[]),
+                         (SELECT :same_texts::boolean[]))
+    UNION ALL
+    SELECT r.id, NULL, r.repeated_by, true FROM seen r
+    WHERE r.repeated_by IS NOT NULL
+      AND NOT EXISTS (SELECT FROM memory_history h WHERE h.memory_id = r.id AND h.metadata @> r.note OFFSET 0)
+) AS e (id, key, actor, has_same_text) ON e.id = s.id;

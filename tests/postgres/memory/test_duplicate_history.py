@@ -46,6 +46,25 @@ async def test_a_new_text_of_a_source_is_no_repeat(edge: Edge) -> None:
 
 
 @pytest.mark.parametrize("removal", ["forget", "erase"])
+async def test_the_key_of_an_update_keeps_its_retry_from_undoing_a_removal(
+    edge: Edge, removal: str
+) -> None:
+    memory_id = await remember(edge, "Ann likes tea", source_id="drinks")
+    update = {"content": "Ann likes coffee", "source_id": "drinks", "idempotency_key": "update"}
+    assert await remember(edge, **update) == memory_id
+    _, found, updated = await events(edge, memory_id)
+    assert found["reason"] == "another text was sent for its source"
+    assert found["metadata"] == {"idempotencyKey": "update"}
+    assert updated["new_content"] == "Ann likes coffee"
+    if removal == "forget":
+        await edge.post("/api/memory/forget", {"ids": [memory_id]})
+    else:
+        begun = await edge.post("/api/erasures/selection", {"memories": [memory_id]})
+        await driver.drive(edge.services.erasure, begun.json()["erasure_id"])
+    assert (await edge.post("/api/memory/remember", update)).status_code == 410
+
+
+@pytest.mark.parametrize("removal", ["forget", "erase"])
 async def test_the_key_of_a_repeat_keeps_its_retry_from_undoing_a_removal(
     edge: Edge, removal: str
 ) -> None:

@@ -151,6 +151,12 @@ class Tombstoned(MnemeshError):
     code = "tombstoned"
 
 
+class Withheld(Tombstoned):
+    """A text was left out, since its memory was forgotten, erased or restricted."""
+
+    code = "withheld"
+
+
 class Unavailable(MnemeshError):
     """The service cannot answer now."""
 

@@ -9,7 +9,7 @@ from typing import Literal, TypeAlias
 
 from mnemesh.assistants.steps import ASSISTANT
 from node.memory.context import WriteContext
-from node.memory.imports.decisions import Withheld, plan_import
+from node.memory.imports.decisions import plan_import
 from node.memory.imports.earlier_imports import find_earlier
 from node.memory.writing.drafts import Draft
 from node.memory.writing.late_writes import marks_of
@@ -18,7 +18,7 @@ from node.memory.writing.writer import Outcome, RememberResult
 from node.sessions.store import Sessions
 from node.sessions.stored_history import message_of
 from node.sessions.transcript_matching import SLACK_MS, Spoken, Stored, copied, match
-from storage.errors import Conflict
+from storage.errors import Conflict, Withheld
 from storage.identity import clock
 from storage.model import EPOCH, Memory, MemoryId, to_ms
 from storage.postgres.pool import Tx

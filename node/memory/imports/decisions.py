@@ -25,7 +25,7 @@ from node.memory.imports.reworded import kept_visibility, to_set_aside, with_dat
 from node.memory.writing import late_writes
 from node.memory.writing.drafts import Draft, digest_parts
 from node.memory.writing.writer import Outcome, RememberResult
-from storage.errors import Tombstoned
+from storage.errors import Tombstoned, Withheld
 from storage.model import AgentId, Memory, MemoryId, Visibility
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erased_imports
@@ -36,12 +36,6 @@ from storage.text.resemblance import Batch, Marks, Passage, marks_of
 
 _STRICTNESS: Final = (Visibility.GLOBAL, Visibility.PRIVATE, Visibility.ARCHIVED, None)
 """None stands for a text that is not stored at all."""
-
-
-class Withheld(Tombstoned):
-    """An import left out a text, since its memory was forgotten, erased or restricted."""
-
-    code = "withheld"
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
-from storage.errors import Tombstoned
+from storage.errors import Tombstoned, Withheld
 from storage.model import AgentId, Memory, MemoryId, id_text
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
@@ -41,7 +41,7 @@ class Repeats(NamedTuple):
 
     times: int = 0
     is_restated: bool = False
-    repeated_by: str | None = None  # the actor for its history, if the text came again without a key
+    repeated_by: str | None = None  # the actor for its history, if a repeat had no key
     keyed: tuple[KeyedWrite, ...] = ()
 
 
@@ -72,12 +72,28 @@ async def find_duplicate(tx: Tx, memory: Memory, *, mergeable: bool = False) -> 
 async def find_live_duplicates(tx: Tx, new: Mapping[int, Memory]) -> dict[int, Memory | Tombstoned]:
     """The memories to merge new ones into, by their keys and locked in that order.
 
-    An erased one whose row still exists gives an error.
+    An idempotency key also finds an archived memory. A restricted one gives an error, as does an
+    erased one whose row still exists.
     """
-    return {
-        key: Tombstoned("an identical memory was erased") if row["is_erased"] else from_row(row)
-        for key, row in (await _duplicate_rows(tx, new, mergeable=True)).items()
-    }
+    found = await _duplicate_rows(tx, new, mergeable=True)
+    unmatched = [
+        key
+        for key, memory in new.items()
+        if memory.idempotency_key is not None
+        and (key not in found or found[key]["idempotency_key"] != memory.idempotency_key)
+    ]
+    if unmatched:
+        rows = await tx.fetch(SQL.find_hidden_keys, **_identities([new[key] for key in unmatched]))
+        found |= {unmatched[row["at"] - 1]: row for row in rows}
+    return {key: _memory_or_refusal(row) for key, row in found.items()}
+
+
+def _memory_or_refusal(row: Record) -> Memory | Tombstoned:
+    if row["deleted_at"] is not None:
+        return Withheld("the memory with this idempotency_key is restricted")
+    if row["is_erased"]:
+        return Tombstoned("an identical memory was erased")
+    return from_row(row)
 
 
 async def _duplicate_rows(

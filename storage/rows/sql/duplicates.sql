@@ -47,6 +47,15 @@ FROM {given_identities}, LATERAL (
     LIMIT 1
     FOR UPDATE OF m) found;
 
+-- name: find_hidden_keys
+-- For each given memory, a restricted or archived row with its idempotency key, locked. No unique index has those rows.
+SELECT g.at, found.*, NOT EXISTS (SELECT FROM live_rows l WHERE l.id = found.id OFFSET 0) AS is_erased
+FROM {given_identities}, LATERAL (
+    SELECT m.* FROM memory_rows m
+    WHERE m.id = ANY (ARRAY(SELECT o.id FROM memories o WHERE {hides_given_key}))
+    ORDER BY m.id LIMIT 1
+    FOR UPDATE OF m) found;
+
 -- name: find_mergeable
 -- For each given memory, a row with the same text whose metadata does not conflict, locked: preferably one that has
 -- all of the given metadata, else the oldest. Only `most` rows are compared.

@@ -4,7 +4,8 @@
 -- name: insert_memories
 -- Insert memories with their vectors, first events and diffs. Inserts nothing when a scope is not
 -- in its expected epoch; skips memories that conflict with a live text, source id or idempotency
--- key. Without `as_variants` it also skips a text that is stored with other metadata, which the
+-- key, or with the key of a restricted or archived memory.
+-- Without `as_variants` it also skips a text that is stored with other metadata, which the
 -- caller may want to merge. Arrays come from sub-selects, so that their length is unknown to the planner: it keeps one
 -- generic plan instead of planning again for each length, which costs more than the insert of a
 -- row. While `is_importing`, words enter their GIN index 2,500 rows at a time, which saves a quarter

@@ -15,7 +15,8 @@ added AS (
            original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at, user_id,
            corrects, held_from, stated_in, stated_as, (:weights::smallint[])[array_position(:standing::bytea[], g.id::bytea)]
     FROM given g
-    WHERE :as_variants::boolean OR g.source_id IS NOT NULL OR NOT EXISTS (
+    WHERE (g.idempotency_key IS NULL OR NOT EXISTS (SELECT FROM memories o WHERE {hides_given_key} OFFSET 0))
+      AND (:as_variants::boolean OR g.source_id IS NOT NULL OR NOT EXISTS (
         -- IS NOT DISTINCT FROM keeps the planner from choosing the index of agents.
         SELECT FROM memories m
         WHERE m.content_hash = g.content_hash AND coalesce(m.scope_label, '') = coalesce(g.scope_label, '')
@@ -24,7 +25,7 @@ added AS (
           AND (m.dated OR m.superseded_by IS NULL)
           AND m.agent_id IS NOT DISTINCT FROM g.agent_id AND m.who IS NOT DISTINCT FROM g.who
           AND m.dated = g.dated AND (NOT m.dated OR m.created_at = g.created_at)
-        OFFSET 0)
+        OFFSET 0))
     ON CONFLICT DO NOTHING
     RETURNING id
 ), inserted AS MATERIALIZED (

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
-from storage.errors import Tombstoned
+from storage.errors import Tombstoned, Withheld
 from storage.model import AgentId, Memory, MemoryId, id_text
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
@@ -28,13 +28,21 @@ class GivenText(NamedTuple):
     created_at: datetime | None
 
 
+class KeyedWrite(NamedTuple):
+    """A write that has found a memory which was not stored under its idempotency key."""
+
+    key: str
+    actor: str | None
+    has_same_text: bool
+
+
 class Repeats(NamedTuple):
     """How a batch has repeated one memory."""
 
     times: int = 0
     is_restated: bool = False
-    repeated_by: str | None = None  # the actor for its history, if a repeat was more than a retry
-    keys: tuple[str, ...] = ()  # the idempotency keys of those repeats
+    repeated_by: str | None = None  # the actor for its history, if a repeat had no key
+    keyed: tuple[KeyedWrite, ...] = ()
 
 
 async def stored_texts(tx: Tx, texts: Mapping[int, GivenText]) -> set[int]:
@@ -64,12 +72,28 @@ async def find_duplicate(tx: Tx, memory: Memory, *, mergeable: bool = False) -> 
 async def find_live_duplicates(tx: Tx, new: Mapping[int, Memory]) -> dict[int, Memory | Tombstoned]:
     """The memories to merge new ones into, by their keys and locked in that order.
 
-    An erased one whose row still exists gives an error.
+    An idempotency key also finds an archived memory. A restricted one gives an error, as does an
+    erased one whose row still exists.
     """
-    return {
-        key: Tombstoned("an identical memory was erased") if row["is_erased"] else from_row(row)
-        for key, row in (await _duplicate_rows(tx, new, mergeable=True)).items()
-    }
+    found = await _duplicate_rows(tx, new, mergeable=True)
+    unmatched = [
+        key
+        for key, memory in new.items()
+        if memory.idempotency_key is not None
+        and (key not in found or found[key]["idempotency_key"] != memory.idempotency_key)
+    ]
+    if unmatched:
+        rows = await tx.fetch(SQL.find_hidden_keys, **_identities([new[key] for key in unmatched]))
+        found |= {unmatched[row["at"] - 1]: row for row in rows}
+    return {key: _memory_or_refusal(row) for key, row in found.items()}
+
+
+def _memory_or_refusal(row: Record) -> Memory | Tombstoned:
+    if row["deleted_at"] is not None:
+        return Withheld("the memory with this idempotency_key is restricted")
+    if row["is_erased"]:
+        return Tombstoned("an identical memory was erased")
+    return from_row(row)
 
 
 async def _duplicate_rows(
@@ -111,14 +135,16 @@ def _identities(given: Sequence[Memory]) -> dict[str, Any]:
 async def count_repeats(tx: Tx, repeats: Mapping[MemoryId, Repeats], now: datetime) -> None:
     """Raise the counts of how often locked memories were stored.
 
-    A memory's first repeat with a `repeated_by` becomes an event in its history, as does each one
-    with an idempotency key.
+    A memory's first repeat with a `repeated_by` becomes an event in its history, as does each
+    keyed write.
     """
-    keyed = [(memory_id, key) for memory_id, each in repeats.items() for key in each.keys]
+    keyed = [(memory_id, write) for memory_id, each in repeats.items() for write in each.keyed]
     await tx.execute(
         SQL.count_repeats,
         keyed_ids=[memory_id for memory_id, _ in keyed],
-        keys=[key for _, key in keyed],
+        keys=[write.key for _, write in keyed],
+        actors=[write.actor for _, write in keyed],
+        same_texts=[write.has_same_text for _, write in keyed],
         ids=[*repeats],
         id_texts=[*map(id_text, repeats)],
         times=[each.times for each in repeats.values()],

@@ -69,11 +69,14 @@ def configure(node: Node, **sections: object) -> None:
     node.write_config(sections)
 
 
-def ask(client: BlockingClient, query: Query, reach: str) -> list[str]:
+def ask(client: BlockingClient, query: Query, reach: str, *, has_index: bool = True) -> list[str]:
     """The texts of a complete answer; a member answers only so many questions per second."""
     options = query.options | {"now": NOW, "reach": reach}
     if "filters" in options:
         options["filters"] = filters(**options["filters"])
+    lasting = {"copies: not in step"}
+    if query.kind == "context" and not has_index:
+        lasting.add("cold: not searched")
     for _ in range(100):
         if query.kind == "context":
             answer = client.context(query.text, CONTEXT_TOKENS, **options)
@@ -81,7 +84,7 @@ def ask(client: BlockingClient, query: Query, reach: str) -> list[str]:
         else:
             answer = client.recall(query.text, deadline_ms=60_000, **options)
             found = answer.hits
-        if {*answer.degraded} <= {"copies: not in step"}:  # no search has failed
+        if {*answer.degraded} <= lasting:  # no search has failed
             return [each.content for each in found]
         time.sleep(0.3)
     raise AssertionError(f"{query} stays degraded: {answer.degraded}")
@@ -212,7 +215,7 @@ def test_each_scenario_returns_the_recorded_hits():
         reach = "mesh" if scenario == "mesh" else "local"
         with BlockingClient(node.workspace, agent=AGENT) as client:
             found = {
-                number: ask(client, query, reach)
+                number: ask(client, query, reach, has_index=scenario != "no cold index")
                 for number, query in asked.items()
                 if not (query.options.get("fast") and scenario in WITHOUT_FAST)
             }

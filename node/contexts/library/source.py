@@ -68,7 +68,7 @@ async def _read(draft: ContextDraft, question: Question) -> tuple[Found, Replace
     wanted = Reading(draft.hits, max_tokens, only_for_type=not has_hit)
     present = await read_library(draft.tables, wanted)
     is_about_past = _is_about_past(question, to_ms(draft.wanted.now))
-    if draft.tables.is_without_index and (has_hit or is_about_past):
+    if draft.tables.is_without_index and (has_hit or (is_about_past and present.size)):
         draft.tables.lacks_older = True  # such as the thread of a hit, or earlier wordings
     if draft.wanted.filters.as_of or not is_about_past:
         return present, {}

@@ -26,6 +26,7 @@ node.api.route MAX_BODY; node.a2a.routes MAX_VALUES
 storage.content MAX_BYTES; storage.identity.records MAX_TAGS; storage.metadata MAX_BYTES MAX_DEPTH
 node.agents.directory MAX_NAME; node.agents.projects MAX_NAME; node.api.inputs MAX_USER_BYTES
 node.api.inputs MAX_REPLACED
+node.memory.operations.writes MAX_FACTS
 node.contexts.operations.context MAX_HISTORY_TEXTS MAX_HISTORY_CHARS
 mnemesh.client.chat MAX_OUTPUT_BYTES SHORTENED_BYTES
 node.memory.writing.remember MAX_BATCH; node.memory.items.store MAX_KEYS; \

@@ -435,6 +435,11 @@ class AgentProfile:
         """The end user for whom it acts; all its new memories belong to this user."""
         return self.users.user_id
 
+    @property
+    def owner(self) -> tuple[AgentId, ProjectId | None, UserId | None]:
+        """The agent, project and user of its new memories."""
+        return self.id, self.project_id, self.user_id
+
     def for_user(self, user_id: UserId | None) -> AgentProfile:
         """The agent as it sees the memories of exactly this user, or the general ones for None."""
         return replace(self, users=UserView(user_id, general=user_id is None))

@@ -38,7 +38,7 @@ from mnemesh.adapters.common import (
 )
 from mnemesh.adapters.patches import Patch, Patches
 from mnemesh.adapters.runs import Step, async_events, enclosing, raising_hidden_errors
-from mnemesh.adapters.writes import dropping_if_erased, on_node_clock
+from mnemesh.adapters.writes import dropping_if_erased
 from mnemesh.client import BlockingClient, Client, InvalidArgument, ItemRecord, Refused, item_draft
 from mnemesh.client.arguments import lifetime_seconds
 from mnemesh.client.conversations import default_user, start_of_run
@@ -234,7 +234,6 @@ class MnemeshSession:
             idempotency_key=uuid.uuid4().hex,
             visibility=self._visibility,
             ttl_seconds=lifetime_seconds(self._ttl_s),
-            unless_erased_since=on_node_clock(client, start_of_run()),
         )
         return stored.ids
 
@@ -261,7 +260,7 @@ class MnemeshSession:
 
     async def _put(self, client: Client, values: Iterable[tuple[Place, dict[str, Any]]]) -> None:
         drafts = (item_draft(*place, value, index=(), ttl_s=self._ttl_s) for place, value in values)
-        await client.put_items(drafts, unless_erased_since=on_node_clock(client, start_of_run()))
+        await client.put_items(drafts)
 
     async def _heads(self, client: Client, limit: int | None) -> Sequence[ItemRecord]:
         """The last writes, newest first."""

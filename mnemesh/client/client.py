@@ -213,11 +213,10 @@ class Client(BrowsingCalls, FileImports, ItemCalls, SessionCalls):
     def _is_blocking(self) -> bool:
         return isinstance(self._shared, BlockingRoute)
 
-    def _start_of_users_run(self, user_id: str | None) -> datetime | None:
-        began_at = start_of_run()
-        if began_at is None or acting_user(self.user_id or user_id, "store") is None:
-            return None
-        return self._shared.destination.on_node_clock(began_at)
+    def _is_users_run(self, user_id: str | None) -> bool:
+        if start_of_run() is None:
+            return False
+        return acting_user(self.user_id or user_id, "store") is not None
 
     def _named(self, user_id: str | None, all_users: bool = False) -> str | None:
         """The `user_id` of a call. Raises InvalidArgument if this client cannot act for it."""

@@ -19,6 +19,7 @@ from mnemesh.client.conversations import (
     has_outlived_block,
     is_without_user,
     may_have_lost_block,
+    start_of_run,
 )
 from mnemesh.client.exceptions import InvalidArgument, ProtocolError
 from mnemesh.client.log import warn
@@ -47,6 +48,8 @@ STORES: Final = frozenset(
     )
 )
 """The operations that store a caller's text."""
+ENDED_BY_ERASURE: Final = frozenset(("append_turns", "put_items", "remember", "remember_batch"))
+"""In a framework's run, the node refuses these once their owner has been erased."""
 RETURN_SUMMARY: Final = ("start_session", "end_session")
 """Writes whose result has a stored text, which a closed block must not get."""
 NEVER_NARROWED: Final = frozenset(("export_memories", "check_import", "list_imported", "watch"))
@@ -82,6 +85,8 @@ async def _send(
     hides_summary = operation in RETURN_SUMMARY and _is_late_and_unnamed(actor, fields)
     if "user_id" in fields or "lines" in fields:
         actor, fields = for_acting_user(route, actor, operation, fields, is_read=is_read)
+    if operation in ENDED_BY_ERASURE:
+        fields = _with_start_of_run(route, fields)
     may_repeat = is_read or is_repeatable(operation, fields)
     result = await route.request(
         Request(operation, input_json(operation, fields), actor, may_repeat)
@@ -154,6 +159,13 @@ def for_acting_user(
         return actor, {**fields, "user_id": user_id}
     # An import has no field for the user of all its lines.
     return Actor(actor.agent, msgspec.structs.replace(users, user_id=user_id)), fields
+
+
+def _with_start_of_run(route: Route, fields: Mapping[str, Any]) -> Mapping[str, Any]:
+    began_at = start_of_run()
+    if began_at is None or fields.get("unless_erased_since") is not None:
+        return fields
+    return {**fields, "unless_erased_since": route.destination.on_node_clock(began_at).isoformat()}
 
 
 def _is_late_and_unnamed(actor: Actor, fields: Mapping[str, Any]) -> bool:

@@ -44,7 +44,7 @@ class SessionCalls(ABC):
     def api(self) -> Api: ...
 
     @abstractmethod
-    def _start_of_users_run(self, user_id: str | None) -> datetime | None: ...
+    def _is_users_run(self, user_id: str | None) -> bool: ...
 
     async def context(
         self,
@@ -155,7 +155,6 @@ class SessionCalls(ABC):
             message_fields(each, shortened(each.content, each.role))
             for each in chat_messages(messages)
         ]
-        began_at = self._start_of_users_run(user_id)
         append = self.api.append_turns(
             session=session,
             messages=sent,
@@ -167,12 +166,11 @@ class SessionCalls(ABC):
             visibility=visibility,
             scrub=None if scrub else False,
             ttl_seconds=lifetime_seconds(ttl_s),
-            unless_erased_since=moment_text(began_at, "unless_erased_since"),
         )
         try:
             return await append
         except Refused as error:
-            if began_at is None or error.code != "scope_erased":
+            if error.code != "scope_erased" or not self._is_users_run(user_id):
                 raise
         from mnemesh.types import AppendedTurns
 

@@ -4401,6 +4401,7 @@ class Operations:
         general: bool | None = None,
         project: str | None = None,
         brief: bool | None = None,
+        unless_erased_since: datetime | date | str | None = None,
     ) -> mnemesh.types.StoredBatch:
         """Store up to 500 memories; each has its own result.
 
@@ -4420,6 +4421,7 @@ class Operations:
                 "general": general,
                 "project": project,
                 "brief": brief,
+                "unless_erased_since": unless_erased_since,
             },
             is_read=False,
         )

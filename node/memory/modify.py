@@ -258,19 +258,15 @@ def _check(changes: Changes) -> None:
 
 
 async def merge(
-    context: WriteContext,
-    found: Memory,
-    draft: PreparedDraft,
-    last_digest: bytes | None = None,
-    keep: Collection[bytes] = (),
+    context: WriteContext, found: Memory, draft: PreparedDraft, keep: Collection[bytes] = ()
 ) -> RememberResult:
     """Update a stored memory with the other fields of a draft that has an equal text.
 
     The later expiry, the higher importance and a pin are kept, tags and metadata are merged, and a
     type replaces the default one. The text and all other fields stay. A draft with the same source
     also replaces text, metadata, sequence and position, but only those that changed in the source
-    since its last draft, whose digest is `last_digest`; a time that it gives replaces the stored
-    one. `keep` is as in `commit_changes`. Raises as `modify`, and MetadataConflict.
+    since its last draft; a time that it gives replaces the stored one. `keep` is as in
+    `commit_changes`. Raises as `modify`, and MetadataConflict.
     """
     text = NewText(draft.content, draft.vector)
     digest = draft.source_digest
@@ -294,8 +290,6 @@ async def merge(
             await new_memories.set_source_digest(tx, found.id, draft.stored_digest)
         return [changed]
 
-    if not would_change(context, found, draft, last_digest):
-        return RememberResult(found, deduped=True)
     done = await commit_changes(context, found.agent_id, found.user_id, actor, work, keep)
     old, new = (rows[0], done[0].memory) if done else (found, found)
     merged = tuple(name for name in RECORDED if getattr(old, name) != getattr(new, name))

@@ -259,7 +259,7 @@ async def put_items(call: Call, given: PutItemsInput) -> int:
     ]
     context = call.services.writing
     if since := given.unless_erased_since:
-        await check_not_erased(context, agent, since)
+        await check_not_erased(context, agent.owner, since)
     keys = [draft.key for draft in drafts]
     async with store.writing(context, agent, keys, given.if_version, shared=given.shared):
         return await store.put(

@@ -273,6 +273,8 @@ class BatchInput(Input):
     general: General = False  # it has no user on purpose; needed once the agent serves users
     project: Name | None = None
     brief: bool = False
+    # When the run began that these texts come from. An erasure since then wins.
+    unless_erased_since: Timestamp = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -434,7 +436,7 @@ async def remember(call: Call, given: RememberInput) -> Stored:
     if given.captured_at is not None and not is_one_text:
         raise InvalidInput("captured_at cannot be combined with messages, chunks, facts or hints")
     if since := given.unless_erased_since:
-        await check_not_erased(call.services.writing, call.agent(given.agent_id), since)
+        await check_not_erased(call.services.writing, call.agent(given.agent_id).owner, since)
     if given.messages is not None:
         return await _remember_messages(call, given, given.messages)
     draft = make_draft(call, given)
@@ -603,16 +605,13 @@ async def remember_batch(call: Call, given: BatchInput) -> list[Outcome]:
             item = replace(item, agent_id=agent_id, project=project, general=general)
         return make_draft(call, item)
 
-    return await store_items(call, given.memories, draft)
+    async def store(drafts: list[Draft]) -> list[Outcome]:
+        if since := given.unless_erased_since:
+            for owner in {each.owner for each in drafts}:
+                await check_not_erased(call.services.writing, owner, since)
+        return await remembering.remember_batch(call.services.writing, drafts)
 
-
-async def store_items[T](
-    call: Call, items: Sequence[T | MnemeshError], make: Callable[[T], Draft]
-) -> list[Outcome]:
-    """Store the unsaved memories from `make` in one commit; one outcome for each item, in order."""
-    outcomes = await outcomes_of(
-        call, items, make, partial(remembering.remember_batch, call.services.writing)
-    )
+    outcomes = await outcomes_of(call, given.memories, draft, store)
     count_deduped(call, outcomes)
     return outcomes
 

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from node.memory.context import WriteContext
+from node.memory.imports.exported_memory import Owner
 from node.memory.writing.drafts import Draft, checked_draft
 from node.memory.writing.late_writes import marks_of
 from storage.content import field_digest
@@ -32,12 +33,12 @@ async def mark_filters(context: WriteContext, agent: AgentProfile, filters: Filt
     await context.db.transact(queue_marks.add_filters, context.node.removal(), agent, filters)
 
 
-async def check_not_erased(context: WriteContext, agent: AgentProfile, since: datetime) -> None:
+async def check_not_erased(context: WriteContext, owner: Owner, since: datetime) -> None:
     """Raise ScopeErased if the agent, its project or its user has been erased since this time.
 
     `late_writes` covers an erasure between this check and the commit.
     """
-    origin = EarlierRow.captured(agent.id, agent.project_id, agent.user_id, since)
+    origin = EarlierRow.captured(*owner, since)
     await context.db.read(earlier_rows.check, context.node.scopes.handle_key, origin)
 
 

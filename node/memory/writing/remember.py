@@ -501,38 +501,34 @@ async def merge_equal(
 ) -> dict[int, Outcome]:
     """`merge` each deduplicated draft into its stored memory; returns the new outcomes."""
     equal, source_digests = await _to_merge(context, drafts, results)
-    changing = {
-        position: drafts[position]
-        for position, memory in equal.items()
-        if would_change(context, memory, drafts[position], source_digests.get(memory.id))
-    }
+    changing: dict[int, PreparedDraft] = {}
+    changed: set[MemoryId] = set()  # a later draft may change such a memory back
+    for position, memory in sorted(equal.items()):
+        draft = drafts[position]
+        last_digest = source_digests.get(memory.id)
+        if memory.id in changed or would_change(context, memory, draft, last_digest):
+            changing[position] = draft
+            changed.add(memory.id)
     try:
         embedded, errors = await embed(context, changing)
     except MnemeshError as error:  # the other drafts are stored by now
         return dict.fromkeys(changing, error)
     merged: dict[int, Outcome] = {**errors}
     for position, draft in embedded.items():
-        memory = equal[position]
         try:
-            merged[position] = await _merge_or_store(
-                context, memory, draft, source_digests.get(memory.id), keep
-            )
+            merged[position] = await _merge_or_store(context, equal[position], draft, keep)
         except MnemeshError as error:
             merged[position] = error
     return merged
 
 
 async def _merge_or_store(
-    context: WriteContext,
-    found: Memory,
-    draft: PreparedDraft,
-    last_digest: bytes | None,
-    keep: Collection[bytes],
+    context: WriteContext, found: Memory, draft: PreparedDraft, keep: Collection[bytes]
 ) -> Outcome:
     """`merge`, or store the draft again if another one has merged conflicting metadata first."""
     for _ in range(MAX_CONFLICTS):
         try:
-            return await merge(context, found, draft, last_digest, keep)
+            return await merge(context, found, draft, keep)
         except MetadataConflict:
             if draft.draft.source_id is not None or draft.draft.replaces or keep:
                 raise  # the commit has tied other rows to `found`

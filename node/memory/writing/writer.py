@@ -437,7 +437,7 @@ def _lock_order(batch: Sequence[PreparedDraft]) -> list[int]:
 
     def key(position: int) -> str:
         draft = batch[position].draft
-        return draft.idempotency_key or draft.source_id or batch[position].content.content_hash
+        return draft.source_id or draft.idempotency_key or batch[position].content.content_hash
 
     return sorted(range(len(batch)), key=key)
 

@@ -304,7 +304,7 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
         raise InvalidInput("by_time needs no idempotency_key: a message is recognised by its time")
     agent = call.agent(given.agent_id)
     if since := given.unless_erased_since:
-        await check_not_erased(call.services.writing, agent, since)
+        await check_not_erased(call.services.writing, agent.owner, since)
     key = session_key(agent, given.session)
     common = MemoryInput(
         content="",

@@ -4,18 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+from datetime import UTC, datetime
 
 import pytest
 import trio
 
 import mnemesh
-from mnemesh import AsyncClient, BlockingClient, Conversation, InvalidArgument, UserRequired
+from mnemesh import (
+    AsyncClient,
+    BlockingClient,
+    Conversation,
+    InvalidArgument,
+    Refused,
+    UserRequired,
+)
 from mnemesh.adapters.langchain import MnemeshRetriever
 from mnemesh.adapters.langgraph import MnemeshStore
 from mnemesh.adapters.openai_agents import MnemeshSession
 from mnemesh.client.conversations import running_for
 from tests.support.port import Port, port
 from tests.support.services import edge
+from tests.support.user_erasures import erase
 
 __all__ = ["edge", "port"]
 
@@ -225,3 +234,25 @@ async def test_only_adapters_inherit_the_user_of_a_run_and_they_may_name_another
     expected = {"inherited": "ann", "named": "ben", "of the block": "cy"}
     expected |= {"of a client": None, "general": None}
     assert expected.items() <= (await owners(port)).items()
+
+
+async def test_a_tool_stores_nothing_for_a_user_who_was_erased_during_the_run(port: Port) -> None:
+    port.edge.world.now[0] = datetime.now(UTC)
+    async with port.client() as client:
+        ann = client.for_user("ann")
+        with running_for("ann"):
+            await ann.remember("before")
+            port.edge.world.pass_time(minutes=1)
+            await erase(port.edge, user_id="ann", agent_id=None)
+            for call in (
+                lambda: ann.remember("note"),
+                lambda: ann.remember_batch(["batch"]),
+                lambda: ann.remember_messages(HELLO),
+                lambda: ann.put_item("prefs", "theme", {"name": "item"}),
+                lambda: ann.api.append_turns(session="monday", messages=HELLO),
+            ):
+                with pytest.raises(Refused, match="erased"):
+                    await call()
+            await client.for_user("ben").remember("of another user")
+        await ann.remember("after the run")
+    assert await owners(port) == {"of another user": "ben", "after the run": "ann"}

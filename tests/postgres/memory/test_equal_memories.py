@@ -225,3 +225,17 @@ async def test_what_cannot_be_shown_takes_no_place_in_the_word_search(edge: Edge
     answer = await edge.world.recall(edge.services.agents.resolve(None), "zebra", limit=5)
     assert [(hit.memory.id, hit.words) for hit in answer.hits] == [(live.id, 1.0)]
     assert id_text(live.id) not in ids
+
+
+@pytest.mark.parametrize("stored", [None, "Monday", "Friday", "Sunday"])
+@pytest.mark.parametrize("keys", [(None, None), ("b", "a")])
+async def test_of_two_texts_for_a_source_in_one_batch_the_last_wins(edge: Edge, stored, keys):
+    if stored:
+        await post(edge, stored, source_id="day")
+    memories = [
+        {"content": text, "source_id": "day", "idempotency_key": key}
+        for text, key in zip(("Monday", "Friday"), keys, strict=True)
+    ]
+    answer = await edge.post("/api/memory/remember/batch", {"memories": memories})
+    (memory_id,) = {each["id"] for each in answer.json()["results"]}
+    assert (await row(edge, memory_id))["content"] == "Friday"

@@ -38,6 +38,14 @@ async def test_a_restricted_text_stays_out(edge: Edge, way: str) -> None:
     assert (await send(edge, way))["id"] == stored["id"]
 
 
+async def test_a_write_that_only_found_a_restricted_text_does_not_store_it(edge: Edge) -> None:
+    stored = await send(edge, "remember", idempotency_key="first")
+    assert (await send(edge, "remember"))["id"] == stored["id"]
+    await edge.post("/api/restrictions", {"memories": [stored["id"]]})
+    assert (await send(edge, "remember"))["code"] == "tombstoned"
+    assert await listed(edge) == []
+
+
 @pytest.mark.parametrize("way", ["remember", "import"])
 async def test_an_archived_text_stays_archived(edge: Edge, way: str) -> None:
     stored = await send(edge, way)

@@ -205,6 +205,7 @@ class Operations:
         project: str | None = None,
         home: str | None = None,
         after: str | None = None,
+        written_at: datetime | date | str | None = None,
         memories: Sequence[Mapping[str, Any]] | None = None,
     ) -> mnemesh.types.AgentAdopted:
         """Become the home of an agent that moves here, or whose node is lost.
@@ -229,6 +230,7 @@ class Operations:
                 "project": project,
                 "home": home,
                 "after": after,
+                "written_at": written_at,
                 "memories": memories,
             },
             is_read=False,

@@ -20,11 +20,11 @@ from node.cli.user_options import GENERAL_HELP, general_option
 from node.sessions.outcome_text import outcome_text
 from node.text_files import TextError, decode, parse_json, read_whole
 
-MAX_FILE_BYTES: Final = 16 << 20
-"""Of the messages to append, which are sent in one request."""
-
 if TYPE_CHECKING:
     from mnemesh.types import HitFilters
+
+MAX_FILE_BYTES: Final = 16 << 20
+"""Of the messages to append, which are sent in one request."""
 
 
 def _echo_lines(text: str, indent: str = "") -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
 from typing import Annotated, Any, ClassVar, Final, Literal
 
 import msgspec
@@ -25,6 +26,7 @@ from node.api.inputs import (
     NewName,
     NodeName,
     Nothing,
+    Timestamp,
     Version,
     described,
 )
@@ -42,9 +44,11 @@ from node.memory.agent_moves import (
     take_memories,
 )
 from node.memory.moved_state import leaving_state, take_state
+from node.workers.settings import retention_settings
 from storage.errors import Conflict
+from storage.identity import clock
 from storage.identity.keyring import agent_id_of, public_bytes
-from storage.model import AgentProfile, ReadPolicy, id_text, version_text
+from storage.model import AgentProfile, ReadPolicy, from_ms, id_text, iso_time, version_text
 from storage.rows.local import issued_tokens
 
 GROUPED: Final[Mapping[str, Any]] = {
@@ -127,6 +131,7 @@ class AdoptInput(Input):
     project: Annotated[str, Field(max_length=MAX_NAME)] | None = None
     home: NodeName | None = None
     after: Version | None = None  # hybrid logical clock time at which the old home let it go
+    written_at: Timestamp = None  # when `move_agent` was last called
     memories: Annotated[list[dict[str, Any]], Field(max_length=MAX_MOVED)] | None = None
 
 
@@ -309,6 +314,7 @@ async def move_agent(call: Call, given: MoveInput) -> Reply[JsonObject]:
     leaving = await hand_over(context, agent, call.member(given.to, project))
     lines = move_lines(
         leaving,
+        context.now(),
         leaving_memories(context, agent.id),
         leaving_state(context, agent),
         leaving_related(context, agent),
@@ -317,7 +323,7 @@ async def move_agent(call: Call, given: MoveInput) -> Reply[JsonObject]:
 
 
 async def move_lines(
-    agent: MovingAgent, *parts: AsyncIterator[Sequence[msgspec.Struct]]
+    agent: MovingAgent, now: datetime, *parts: AsyncIterator[Sequence[msgspec.Struct]]
 ) -> AsyncGenerator[bytes]:
     """A moving agent as JSON Lines: the input of `adopt_agent`, its rows, and their count."""
     profile = agent.profile
@@ -331,6 +337,7 @@ async def move_lines(
         "project": id_text(profile.project_id or b""),
         "home": agent.home.hex(),
         "after": version_text(agent.hlc),
+        "written_at": iso_time(now),
     }
     yield encode({name: value for name, value in first.items() if value is not None}) + b"\n"
     count = 0
@@ -339,6 +346,17 @@ async def move_lines(
             yield b"".join(msgspec.json.encode(each) + b"\n" for each in page)
             count += len(page)
     yield encode({"memories": count}) + b"\n"
+
+
+def _check_age(call: Call, written_at: datetime) -> None:
+    """Raise Conflict for a file that may have memories whose tombstones were discarded."""
+    settings = retention_settings(call.services.reloader.current)
+    kept = timedelta(milliseconds=settings.tombstone_ttl_ms)
+    if call.services.local.wall() - written_at > kept:
+        raise Conflict(
+            f"the file is older than {kept.days} days, which is how long this node keeps its "
+            "deletions; run `mnemesh agent move` on the old node again"
+        )
 
 
 @operation(Permission.ADMIN, Route("POST", "/api/agents/adopt", max_body=MAX_IMPORT))
@@ -356,6 +374,8 @@ async def adopt_agent(call: Call, given: AdoptInput) -> AgentAdopted:
             return AgentAdopted(agent_info(call, agent))
         if await has_moved_on(services.index, newest):
             raise Conflict("the agent has since moved again")
+    if given.after is not None:
+        _check_age(call, given.written_at or from_ms(clock.millis(given.after)))
     if given.memories is not None:
         memories = [line for line in given.memories if "kind" not in line]
         state = [line for line in given.memories if line.get("kind", RELATED) != RELATED]

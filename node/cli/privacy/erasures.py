@@ -52,10 +52,8 @@ from node.cli.transport import Response
 from storage.model import name_key
 
 if TYPE_CHECKING:
-    from mnemesh.types import ScopeInput
-
-if TYPE_CHECKING:
     from erasure.offline.report import Summary
+    from mnemesh.types import ScopeInput
 
 PENDING: Final = 2
 REFUSED: Final = 3

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from typing import Any
 
@@ -304,6 +305,19 @@ async def test_a_card_that_arrives_during_the_adoption_does_not_undo_it(
     await moved(b, writer, a)
     with pytest.raises(Conflict, match="has since moved again"):
         await adopted(b, lines)
+
+
+async def test_a_file_that_is_older_than_the_tombstones_must_be_written_again(town: Town) -> None:
+    a, b = [await town.node(name) for name in "ab"]
+    writer = await a.agent("writer", ROSES, await town.join("p", a, b))
+    await a.remember(writer, WORDS, visibility=Visibility.PRIVATE)
+    lines = await moved(a, writer, b)
+    long_ago = b.services.local.wall() - timedelta(days=91)
+    with pytest.raises(Conflict, match="older than 90 days"):
+        await adopted(b, lines, written_at=long_ago.isoformat())
+    assert await b.live() == set()
+    await adopted(b, await moved(a, writer, b))
+    assert len(await b.live()) == 1
 
 
 async def test_a_file_with_stamps_of_the_future_changes_nothing(town: Town) -> None:

@@ -32,6 +32,8 @@ mnemesh.client.chat MAX_OUTPUT_BYTES SHORTENED_BYTES
 node.memory.writing.remember MAX_BATCH; node.memory.items.store MAX_KEYS; \
     node.knowledge.make_changes MAX_OPERATIONS
 node.search.query MAX_QUERY_CHARACTERS; node.api.inputs MAX_VALUES; storage.metadata MAX_CONDITIONS
+node.browsing.budget MIN_TOKENS MAX_TOKENS
+node.access.open_watches WATCHES_OF_ACTOR
 storage.content MAX_BYTES; storage.items.values MAX_LEVELS MAX_SEARCHED MAX_LABELS MAX_NAMESPACE
 mnemesh.hook MAX_EVENT_BYTES; mnemesh.assistants.live_transcript TAIL
 {PARSERS}.piece MAX_TEXT MAX_LINES

@@ -92,17 +92,21 @@ async def verdicts_on(
     viewer: Viewer,
     memories: Iterable[Resident],
     as_of: datetime | None,
-    known: Mapping[MemoryId, Version] = {},
+    known: Mapping[MemoryId, Version] | None = None,
 ) -> Verdicts | None:
     """The verdicts that say anything; None if the database does not answer in time.
 
-    `known` has the result of `claim_sources.versions` for some claims that the viewer may see.
+    `known` has the result of `claim_sources.versions` for some claims that the viewer may see. By
+    default, those are the claims that a recent context has read.
     """
     if not context.graph_owners:
         return {}
     shown = {each.id: each for each in memories if each.agent_id in context.graph_owners}
     if not shown:
         return {}
+    if known is None:
+        recent = context.known_claims.get(viewer, to_ms(context.now()))
+        known = {} if recent is None else recent.versions
     unknown = [each for each in shown.values() if each.id not in known or each.type != CLAIM]
     stated: list[StatedClaim] = []
     versions: dict[MemoryId, Version] = {}

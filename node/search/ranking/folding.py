@@ -8,7 +8,7 @@ cut off.
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, combinations
 from typing import Final
@@ -139,24 +139,22 @@ def _possible_crowds(
     asked = {forms[0][:3] for forms in question.words}
     counts = Counter(chain.from_iterable(prefixes))
     frequent = {prefix for prefix, count in counts.items() if count >= MIN_CROWD} - asked
-    suspects = []
+    by_numbers: dict[tuple[str, ...], list[tuple[int, frozenset[str]]]] = defaultdict(list)
     for at, its_prefixes in enumerate(prefixes):
         added = its_prefixes - asked
         if added & frequent or (its_prefixes and not added):
-            suspects.append((at, added, len(added)))
-    # The last few suspects have too few others after them to lead a crowd.
-    for number, (at, added, size) in enumerate(suspects[: -(MIN_CROWD - 1)]):
-        others = [
-            other
-            for other, other_added, other_size in suspects[number + 1 :]
-            if not (size and other_size) or 5 * len(added & other_added) >= size + other_size
-        ]
-        if 1 + len(others) < MIN_CROWD:
-            continue
-        digits = _DIGITS.findall(memories[at].content)
-        others = [other for other in others if _DIGITS.findall(memories[other].content) == digits]
-        if 1 + len(others) >= MIN_CROWD:
-            yield at, others
+            by_numbers[*_DIGITS.findall(memories[at].content)].append((at, added))
+    for suspects in by_numbers.values():
+        # The last few suspects have too few others after them to lead a crowd.
+        for number, (at, added) in enumerate(suspects[: -(MIN_CROWD - 1)]):
+            others = [
+                other
+                for other, other_added in suspects[number + 1 :]
+                if not (added and other_added)
+                or 5 * len(added & other_added) >= len(added) + len(other_added)
+            ]
+            if 1 + len(others) >= MIN_CROWD:
+                yield at, others
 
 
 def _has_same_metadata(one: Resident, other: Resident) -> bool:

@@ -169,16 +169,21 @@ async def outline(
 ) -> Outline:
     """An entity with its aspects and slots, optionally of one aspect or group. Raises NotFound."""
     entity = await resolve(tx, readable, selector)
-    known = await entities.aspects(tx, readable, [entity.id])
-    chosen = [each for each in known if each.archived_at is None]
-    if aspect is not None:
-        chosen = [choose_aspect(known, aspect)]
+    chosen = await _aspects_of(tx, readable, entity, aspect)
     slots = await outlines.slots(tx, readable, [each.id for each in chosen], as_of)
     if group is not None:
         slots = [each for each in slots if each.group_key == slot_key(group, "group")]
     return Outline(
         entity, [(each, [one for one in slots if one.aspect_id == each.id]) for each in chosen]
     )
+
+
+async def _aspects_of(tx: Tx, readable: Graphs, entity: Entity, name: str | None) -> list[Aspect]:
+    """The one with this name, or else all that are not archived."""
+    known = await entities.aspects(tx, readable, [entity.id])
+    if name is not None:
+        return [choose_aspect(known, name)]
+    return [each for each in known if each.archived_at is None]
 
 
 async def claims(
@@ -258,8 +263,8 @@ async def expand(
     as_of: datetime | None = None,
 ) -> Expansion:
     """The claims and links of an entity that are current, or were at `as_of`. Raises NotFound."""
-    found = await outline(tx, readable, selector, aspect)
-    aspects = {each.id: each for each, _ in found.aspects}
+    entity = await resolve(tx, readable, selector)
+    aspects = {each.id: each for each in await _aspects_of(tx, readable, entity, aspect)}
     known = await active(tx, readable, [*aspects], as_of)
     known.sort(
         key=lambda each: (each.kind != "constraint", -each.importance, -each.version, each.id)
@@ -271,10 +276,8 @@ async def expand(
         if size <= room:
             room -= size
             kept.append((aspects[claim.aspect_id], claim))
-    near = await outlines.links(
-        tx, readable, found.entity.id, incoming=True, outgoing=True, as_of=as_of
-    )
-    return Expansion(found.entity, kept, near, len(known) - len(kept), room)
+    near = await outlines.links(tx, readable, entity.id, incoming=True, outgoing=True, as_of=as_of)
+    return Expansion(entity, kept, near, len(known) - len(kept), room)
 
 
 async def hygiene(tx: Tx, readable: Graphs, limit: int) -> HygieneReport:

@@ -5,7 +5,9 @@ A chat needs the same claims for each prompt, and mostly only adds turns in betw
 
 from __future__ import annotations
 
+import math
 from collections.abc import Hashable, Mapping, Sequence
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from cachetools import LRUCache
@@ -39,14 +41,18 @@ class ReadClaims(NamedTuple):
     claims: Sequence[tuple[Resident, Claim]] = ()
     versions: Mapping[MemoryId, Version] = {}
 
-    def has_expired(self, now_ms: int) -> bool:
-        expiries = (memory.expires_ms for memory, _ in self.claims)
-        return any(each is not None and each <= now_ms for each in expiries)
 
+class _Kept(NamedTuple):
+    read: ReadClaims
+    expires_ms: float  # of the first claim
+    size: int
 
-def _size_of(read: ReadClaims) -> int:
-    sizes = (BYTES_PER_CLAIM + 3 * len(memory.content) for memory, _ in read.claims)
-    return BYTES_PER_CLAIM + sum(sizes)
+    @classmethod
+    def of(cls, read: ReadClaims) -> _Kept:
+        memories = [memory for memory, _ in read.claims]
+        expiries = (each.expires_ms for each in memories if each.expires_ms is not None)
+        sizes = (BYTES_PER_CLAIM + 3 * len(each.content) for each in memories)
+        return cls(read, min(expiries, default=math.inf), BYTES_PER_CLAIM + sum(sizes))
 
 
 class KnownClaims:
@@ -56,7 +62,7 @@ class KnownClaims:
         self._db = db
         self._alterations = 0
         self._state: State | None = None
-        self._known: LRUCache[Hashable, ReadClaims] = LRUCache(MAX_BYTES, _size_of)
+        self._known: LRUCache[Hashable, _Kept] = LRUCache(MAX_BYTES, attrgetter("size"))
 
     def state(self) -> State | None:
         """Take it before reading claims. None while a transaction changes a graph."""
@@ -67,16 +73,17 @@ class KnownClaims:
     def get(self, reader: Hashable, now_ms: int) -> ReadClaims | None:
         """What `keep` was given, if it still holds."""
         known = self._known.get(reader) if self.state() == self._state else None
-        return None if known is None or known.has_expired(now_ms) else known
+        return None if known is None or known.expires_ms <= now_ms else known.read
 
     def keep(self, reader: Hashable, read: ReadClaims, state: State | None) -> None:
         """Keep claims, unless something has changed since `state`."""
-        if state is None or state != self.state() or _size_of(read) > MAX_BYTES:
+        kept = _Kept.of(read)
+        if state is None or state != self.state() or kept.size > MAX_BYTES:
             return
         if state != self._state:
             self._known.clear()
             self._state = state
-        self._known[reader] = read
+        self._known[reader] = kept
 
     def note(self, changes: MemoryChanges) -> None:
         """Drop all claims at once if one may be gone, so that no text outlasts its memory."""

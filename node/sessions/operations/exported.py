@@ -60,17 +60,17 @@ def key_of(row: Memory) -> SessionKey | None:
 async def sessions_of(tx: Tx, rows: Sequence[Memory]) -> dict[MemoryId, ExportedSession]:
     """The session of each memory that is part of one."""
     keys = {row.id: key for row in rows if (key := key_of(row))}
-    found = {}
-    for key in set(keys.values()):
-        session = await sessions.get(tx, key)
-        if session is not None:
-            found[key] = ExportedSession(
-                session.harness,
-                iso_time(session.started_at),
-                iso_time(session.active_at),
-                None if session.ended_at is None else iso_time(session.ended_at),
-                session.next_position,
-            )
+    stored = await sessions.get_many(tx, [*{*keys.values()}]) if keys else ()
+    found = {
+        SessionKey(each.agent_id, each.project_id, each.user_id, each.key): ExportedSession(
+            each.harness,
+            iso_time(each.started_at),
+            iso_time(each.active_at),
+            iso_time(each.ended_at),
+            each.next_position,
+        )
+        for each in stored
+    }
     return {memory_id: found[key] for memory_id, key in keys.items() if key in found}
 
 

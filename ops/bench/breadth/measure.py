@@ -20,7 +20,16 @@ from rich.console import Console
 from ops.bench.bench_node import has_chosen_index
 from ops.bench.breadth import filling, memory
 from ops.bench.breadth.call import Call
-from ops.bench.breadth.calls import chats, interfaces, knowledge, memories, privacy, teams
+from ops.bench.breadth.calls import (
+    adapters,
+    chats,
+    files,
+    interfaces,
+    knowledge,
+    memories,
+    privacy,
+    teams,
+)
 from ops.bench.breadth.store import Cost, Store
 from ops.bench.result import Result
 from ops.mesh.mesh_run import wait_until
@@ -33,8 +42,12 @@ SUBJECTS: Final = (
     chats.contexts,
     teams.looking_around,
     teams.watches,
-    teams.exports,
+    files.exports,
+    files.backups,
     memories.items,
+    adapters.frameworks,
+    adapters.hosts,
+    adapters.typescript,
     chats.sessions,
     knowledge.graph,
     privacy.users,
@@ -44,7 +57,7 @@ SUBJECTS: Final = (
     interfaces.commands,
     memories.changes,
     privacy.erasures,
-    teams.imports,
+    files.imports,
 )
 """Those that change a store most come last."""
 COMPARISONS: Final = (

@@ -170,6 +170,27 @@ class Store:
             raise NodeFailed(f"{command} ended with {done.returncode}: {done.stderr[-300:]}")
         return done.stdout
 
+    def serve(self, *command: object) -> subprocess.Popen[str]:
+        """Start one of the `servers`."""
+        server = subprocess.Popen(
+            [*map(str, command)],
+            env=self.environment(),
+            cwd=self.home,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
+        self.servers.append(server)
+        return server
+
+    def exchange(self, server: subprocess.Popen[str], line: str) -> str:
+        """Send a line to a server; returns the line with which it answers."""
+        assert server.stdin is not None
+        assert server.stdout is not None
+        print(line, file=server.stdin, flush=True)
+        answer: str = server.stdout.readline()
+        return answer.strip()
+
     def command(self, *arguments: object) -> str:
         """The output of a `mnemesh` command."""
         return self.run(sys.executable, "-m", "mnemesh", *arguments)

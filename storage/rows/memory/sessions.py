@@ -155,6 +155,11 @@ async def get(tx: Tx, key: SessionKey) -> Session | None:
     return Session(**dict(rows[0])) if rows else None
 
 
+async def get_many(tx: Tx, keys: Sequence[SessionKey]) -> list[Session]:
+    """Those of the sessions that exist."""
+    return [Session(**dict(row)) for row in await tx.fetch(SQL.get_many, **_arrays(keys))]
+
+
 def _arrays(keys: Sequence[SessionKey]) -> dict[str, Any]:
     return {
         "agent_ids": [each.agent_id for each in keys],

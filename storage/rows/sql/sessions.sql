@@ -160,6 +160,15 @@ WHERE agent_id = :agent_id AND project_id IS NOT DISTINCT FROM :project_id::byte
   AND user_id IS NOT DISTINCT FROM :user_id::text AND key <> :key AND harness = :harness
   AND started_at <= :until AND active_at >= :since;
 
+-- name: get_many
+-- Sessions by their owners and keys.
+SELECT s.* FROM unnest((SELECT :agent_ids::bytea[]), (SELECT :project_ids::bytea[]), (SELECT :user_ids::text[]),
+                       (SELECT :keys::text[])) AS e (agent_id, project_id, user_id, key)
+CROSS JOIN LATERAL (
+    SELECT * FROM sessions s
+    WHERE s.agent_id = e.agent_id AND s.key = e.key AND s.project_id IS NOT DISTINCT FROM e.project_id
+      AND (s.user_id = e.user_id OR (s.user_id IS NULL AND e.user_id IS NULL)) OFFSET 0) s;
+
 -- name: endings
 -- For each session its next position, whether it has lost turns, and its turns from a position on, without the
 -- abandoned ones. IS NOT DISTINCT FROM keeps the planner from choosing the index of agents.

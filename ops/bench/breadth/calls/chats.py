@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
+from mnemesh.types import AppendedTurns
 from ops.bench.breadth.call import Call, Job
 from ops.bench.breadth.store import AGENT, Store, claim, new_name
 
@@ -44,7 +45,7 @@ def sessions(store: Store) -> Iterator[Call]:
     get = partial(store.get, agent_id=AGENT)
     show = "session", "show", "long", "--agent", AGENT, "--user", "heavy"
 
-    def append() -> object:
+    def append() -> AppendedTurns:
         return main.append_turns("long", store.chat(2), user_id="heavy", only_new=True)
 
     def new_chat() -> str:
@@ -58,6 +59,9 @@ def sessions(store: Store) -> Iterator[Call]:
     def forget(key: str) -> object:
         return store.post("/api/sessions/forget", agent_id=AGENT, user_id="user1", session=key)
 
+    def new_exchange() -> list[str]:
+        return append().ids[:1]
+
     yield Call("sessions of a user", partial(get, "/api/sessions", user_id="heavy", limit=20))
     yield Call("sessions of all users", partial(get, "/api/sessions", all_users="true", limit=20))
     yield Call(
@@ -69,3 +73,8 @@ def sessions(store: Store) -> Iterator[Call]:
     yield Call("session, append to a long one", append)
     yield Call("session, end and summarise", end, Job.TENFOLD, append)
     yield Call("session, forget", forget, prepare=new_chat)
+    yield Call(
+        "session, forget an exchange",
+        partial(main.api.forget_exchanges, user_id="heavy"),
+        prepare=new_exchange,
+    )

@@ -42,30 +42,20 @@ def page(store: Store) -> Iterator[Call]:
 
 
 def protocols(store: Store) -> Iterator[Call]:
+    started: list[subprocess.Popen[str]] = []
+
     def send(method: str, params: object) -> None:
-        server = store.servers[-1]
-        assert server.stdin is not None
-        assert server.stdout is not None
-        print(json.dumps(_message(method, params)), file=server.stdin, flush=True)
-        answer = json.loads(server.stdout.readline())
+        line = json.dumps(_message(method, params))
+        answer = json.loads(store.exchange(started[-1], line))
         if "result" not in answer or answer["result"].get("isError"):
             raise NodeFailed(f"MCP {method}: {answer}")
 
     def start() -> None:
-        server = subprocess.Popen(
-            [sys.executable, "-m", "mnemesh", "mcp", "--agent", "helper0"],
-            env=store.environment(),
-            cwd=store.home,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            text=True,
-        )
-        store.servers.append(server)
+        started.append(store.serve(sys.executable, "-m", "mnemesh", "mcp", "--agent", "helper0"))
         send("initialize", MCP_HELLO)
 
     def tool(name: str, **arguments: object) -> None:
-        if not store.servers:
+        if not started:
             start()
         send("tools/call", {"name": name, "arguments": arguments})
 

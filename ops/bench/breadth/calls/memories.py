@@ -9,7 +9,6 @@ from functools import partial
 from typing import Any
 
 from mnemesh import without_user
-from mnemesh.adapters.langgraph import MnemeshStore
 from ops.bench.breadth import filling
 from ops.bench.breadth.call import Call, Job
 from ops.bench.breadth.store import AGENT, Store, new_name
@@ -118,7 +117,6 @@ def changes(store: Store) -> Iterator[Call]:
 def items(store: Store) -> Iterator[Call]:
     main = store.main
     everywhere = partial(main.search_items, ("users",))
-    langgraph = MnemeshStore(main)
 
     def put() -> None:
         with without_user():
@@ -142,9 +140,3 @@ def items(store: Store) -> Iterator[Call]:
     yield Call(
         "items, last page", partial(everywhere, offset=store.count(filling.ITEMS) - 1), Job.TENFOLD
     )
-    yield Call(
-        "LangGraph, search",
-        lambda: langgraph.search(("users",), query=store.question()),
-        Job.EVERY_ROW,
-    )
-    yield Call("LangGraph, first page", partial(langgraph.search, ("users",)))

@@ -1,20 +1,16 @@
-"""What a team does: looking around, watching, importing and exporting."""
+"""What a team does: looking around and watching."""
 
 from __future__ import annotations
 
 import itertools
 from collections.abc import Iterator
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final
 
 from ops.bench.breadth import filling
 from ops.bench.breadth.call import Call, Job
-from ops.bench.breadth.store import AGENT, Store, new_name
+from ops.bench.breadth.store import Store, new_name
 
-ALL_TEXTS: Final = """
-    SELECT id, content, tags, metadata, created_at FROM memories
-    WHERE agent_id = (SELECT agent_id FROM agents WHERE name = 'main') AND deleted_at IS NULL
-"""
 WATCH_IDLE_S: Final = 1
 
 
@@ -54,40 +50,24 @@ def watches(store: Store) -> Iterator[Call]:
         with colleague.watch(after=0, idle_s=WATCH_IDLE_S, **options) as deliveries:
             return sum(1 for _ in deliveries)
 
+    @cache
+    def mirror() -> list[int]:
+        """The position of a watch with removals, which has caught up once."""
+        with colleague.watch(after=0, everything=True, removals=True, idle_s=WATCH_IDLE_S) as news:
+            return [max(each.seq for each in news)]
+
+    def remove_one() -> list[int]:
+        position = mirror()
+        memory_id = store.remember()
+        follow(position)
+        store.main.forget(memory_id)
+        return position
+
+    def follow(position: list[int]) -> None:
+        with colleague.watch(after=position[0], everything=True, removals=True) as news:
+            position[0] = next(news).seq
+
     yield Call("watch, rare tag", lambda: catch_up(filters={"tags": f"tag{next(tags)}"}))
     yield Call("watch, a subject", lambda: catch_up(about=store.question()), Job.EVERY_ROW)
     yield Call("watch, everything", partial(catch_up, everything=True), Job.TENFOLD)
-
-
-def exports(store: Store) -> Iterator[Call]:
-    over_http = partial(store.get, "/api/memory/export", agent_id=AGENT)
-    yield Call("export, HTTP", over_http, Job.TENFOLD)
-    yield Call("export, command", partial(store.command, "export", "--agent", AGENT), Job.TENFOLD)
-    yield Call("the same texts with SQL", partial(store.sql, ALL_TEXTS), Job.TENFOLD)
-
-
-def imports(store: Store) -> Iterator[Call]:
-    """These come last, because they leave the store much larger."""
-    imported: list[str] = []
-
-    def new_folder() -> str:
-        name = new_name()
-        filling.write_files(store, name, store.count(filling.FILES))
-        store.project.agent(name).ping()
-        return name
-
-    def import_folder(name: str, *options: str) -> None:
-        store.command("import", name, "--agent", name, *options)
-        imported.append(name)
-
-    def imported_folder() -> str:
-        if not imported:
-            import_folder(new_folder())
-        return imported[-1]
-
-    def sync(name: str) -> None:
-        import_folder(name, "--sync", "--yes")
-
-    yield Call("import", import_folder, Job.TENFOLD, new_folder)
-    yield Call("import, unchanged", import_folder, Job.TENFOLD, imported_folder)
-    yield Call("import, unchanged with --sync", sync, Job.TENFOLD, imported_folder)
+    yield Call("watch, a removal", follow, prepare=remove_one)

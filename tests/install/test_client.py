@@ -14,7 +14,15 @@ import pytest
 
 from mnemesh.versions import VERSION
 from ops.mesh.nodes import create_nodes, free_port
-from tests.support.installing import NEW_ENVIRONMENT, UV, blocks, clone_into, run, shell
+from tests.support.installing import (
+    NEW_ENVIRONMENT,
+    UV,
+    blocks,
+    clone_into,
+    new_environment_of,
+    run,
+    shell,
+)
 
 NOTE = "Deploys run on Friday"
 ANSWERS = {
@@ -90,7 +98,7 @@ def test_the_client_and_its_extras_work_at_their_lower_bounds(
     project = clone / "ops/client"
     extras = "--extra langchain --extra langgraph"  # the other frameworks need newer packages
     lowest = f"--resolution lowest-direct {extras} -r {project}/pyproject.toml"
-    install(f"{UV} pip install {lowest} {project}", tmp_path)
+    shell(f"{new_environment_of('3.11')}{UV} pip install {lowest} {project}", tmp_path)
     assert "numpy==1.26.0" in shell(f"{ACTIVATE}pip freeze", tmp_path).split()
     with_extras = ANSWERS | {"langchain": NOTE, "langgraph": NOTE}
     assert answers_in(tmp_path, f"{access} --extras") == with_extras

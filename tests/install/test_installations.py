@@ -17,7 +17,15 @@ import pytest
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import await_exit, free_port
 from tests.support.chat_server import ChatServer, chat
-from tests.support.installing import NEW_ENVIRONMENT, UV, blocks, clone_into, newcomer, shell
+from tests.support.installing import (
+    NEW_ENVIRONMENT,
+    UV,
+    blocks,
+    clone_into,
+    new_environment_of,
+    newcomer,
+    shell,
+)
 
 __all__ = ["chat"]
 
@@ -117,7 +125,7 @@ def test_wheels_install_without_a_compiler(clone: Path, tmp_path: Path) -> None:
 def beside_crewai(clone: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The folder of an application whose environment got CrewAI first, and then mnemesh."""
     folder = tmp_path_factory.mktemp("application")
-    environment = f"{UV} venv --seed --python 3.13 venv\n. venv/bin/activate\n"  # CrewAI's newest
+    environment = new_environment_of("3.13")  # CrewAI's newest
     shell(f"{environment}{UV} pip install crewai 'mcp<2'\npip freeze > before.txt", folder)
     command = blocks(clone / "docs/guides/developers/install.md", "In an existing environment")[0]
     shell(f". venv/bin/activate\n{command.replace('/path/to/clone', str(clone))}", folder)

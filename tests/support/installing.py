@@ -46,6 +46,12 @@ def _index_of_pip() -> dict[str, str]:
     return variables
 
 
+def new_environment_of(version: str) -> str:
+    """As NEW_ENVIRONMENT, with another version of Python, which must be on this process's PATH."""
+    python = subprocess.check_output([UV, "python", "find", "--system", version], text=True)
+    return NEW_ENVIRONMENT.replace("python3", python.strip())
+
+
 def run(script: str, folder: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         ["bash", "-ec", script],

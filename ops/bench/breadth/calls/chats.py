@@ -76,5 +76,6 @@ def sessions(store: Store) -> Iterator[Call]:
     yield Call(
         "session, forget an exchange",
         partial(main.api.forget_exchanges, user_id="heavy"),
-        prepare=new_exchange,
+        Job.EVERY_ROW,  # of this user, for the message's repetitions
+        new_exchange,
     )

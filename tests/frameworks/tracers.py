@@ -48,8 +48,8 @@ class Tracer:
         self._instrumentor().uninstrument()
 
     def take_kinds(self):
-        """OpenInference's kinds of the spans that have ended since the previous call."""
-        spans = self._spans.get_finished_spans()
+        """OpenInference's kinds of the framework's spans that have ended since the last call."""
+        spans = [x for x in self._spans.get_finished_spans() if not x.name.startswith("mnemesh ")]
         self._spans.clear()
         return [each.attributes.get("openinference.span.kind") for each in spans]
 

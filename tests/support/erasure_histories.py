@@ -417,7 +417,7 @@ class History:
     async def _profile(self, reader: AgentProfile) -> list[Entry]:
         entries = Entries(self.home.searching, reader)
         wanted = ContextRequest("", 32_000, ["profile"], self.home.context.now(), NO_FILTERS)
-        background = Background(claims=await read_claims(entries, NO_FILTERS))
+        background = Background(known=await read_claims(entries, NO_FILTERS, is_writer=True))
         draft = ContextDraft(entries, wanted, background)
         await fill(draft)
         return draft.packing.entries

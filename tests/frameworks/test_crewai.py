@@ -17,7 +17,7 @@ from crewai.lite_agent import LiteAgent
 from crewai.tools.memory_tools import create_memory_tools
 
 import mnemesh
-from mnemesh import InvalidArgument, NodeUnavailable, UserRequired
+from mnemesh import InvalidArgument, NodeUnavailable, UserRequired, without_user
 from mnemesh.adapters.crewai import MnemeshMemory
 
 FINDING = "Lumo delivers cells in two weeks"
@@ -195,14 +195,14 @@ def test_the_scopes_of_a_slice_share_the_budget_and_a_search_gives_whole_hits(te
 def test_during_an_outage_no_call_claims_to_have_saved_or_removed_anything(own_node):
     memory = MnemeshMemory(own_node.client(connect_timeout_s=1))
     _, save = create_memory_tools(memory)
-    with own_node.stopped():
+    with own_node.stopped(), without_user():  # other tests make this agent serve users
         assert memory.remember(FINDING) is None
         assert memory.recall(FINDING) == []
         for call in (lambda: save.run(contents=[FINDING, "Cables are free"]), memory.reset):
             with pytest.raises(NodeUnavailable):
                 call()
     own_node.await_spool()
-    assert contents(memory.recall("cells and cables")) == sorted([FINDING, "Cables are free"])
+    assert {FINDING, "Cables are free"} <= {*contents(memory.recall("cells and cables"))}
 
 
 def test_the_memory_tools_save_and_search(team):

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 import numpy as np
@@ -26,7 +26,7 @@ from node.contexts.secret_texts import has_secret
 from node.contexts.sharing import FULL_WORTH, LESSER_WORTH, MIN_PRIORITY, Offer, Source
 from node.contexts.small_talk import is_pleasantry
 from node.sessions.summaries import quotation
-from storage.model import NO_DETAILS, MemoryId, Resident, to_ms
+from storage.model import NO_DETAILS, AgentId, MemoryId, Resident, to_ms
 from storage.sections import is_past
 from storage.text.languages import has_phrase, words_of
 from storage.text.passages import quote_parts
@@ -39,13 +39,38 @@ ENTRY_TOKENS: Final = 20
 MISSED_SHARE: Final = 0.5
 """A memory that does not fit counts as omitted if it has this share of the best one's worth."""
 
+MAX_SHORT_NOTE_CHARS: Final = 3 * PASSAGE_BYTES
+
 type Replacements = Mapping[MemoryId, Resident]
 type Companions = Callable[[Entry], Sequence[Entry]]
 """Returns the entries without which an entry would mislead."""
 
 
+class Shelf(NamedTuple):
+    """The memories that take their turns as one source.
+
+    An agent's earlier runs match its task best, and a report has many passages. Notes are divided
+    so that neither can crowd out a finding.
+    """
+
+    source: int
+    is_own: bool = False
+    is_long: bool = False
+
+    @classmethod
+    def of(cls, item: Item, reader: AgentId) -> Shelf:
+        memory = item.memory
+        if item.source != NOTES:
+            return cls(item.source)
+        return cls(NOTES, memory.agent_id == reader, len(memory.content) > MAX_SHORT_NOTE_CHARS)
+
+    @property
+    def has_findings(self) -> bool:
+        return self.source == NOTES and not self.is_long
+
+
 async def library_sources(draft: ContextDraft, companions: Companions) -> list[Source]:
-    """A source for the notes, one for the documents, and one for each type of record."""
+    """Sources for the notes, one for the documents, and one for each type of record."""
     if not draft.has_search:
         return []
     question = draft.tables.queries[0].question
@@ -57,7 +82,7 @@ async def library_sources(draft: ContextDraft, companions: Companions) -> list[S
     relevant = np.unique(values.pool.texts[values.worth >= MIN_PRIORITY]).tolist()
     await draft.read_marks([*(found.items[at].memory for at in relevant), *replacements.values()])
     library = Library(draft, found, values, replacements, companions)
-    return [library.offers(source) for source in sorted({each.source for each in found.items})]
+    return [library.offers(shelf) for shelf in sorted(library.shelves)]
 
 
 async def _read(draft: ContextDraft, question: Question) -> tuple[Found, Replacements]:
@@ -134,12 +159,18 @@ class Library:
         self._replacements = replacements
         self._companions = companions
         self._sources = np.array([each.source for each in found.items], np.intp)[values.pool.texts]
+        shelves = [Shelf.of(each, draft.entries.agent.id) for each in found.items]
+        self.shelves: dict[Shelf, list[int]] = defaultdict(list)
+        """The passages of each, the best first."""
+        for source in {each.source for each in found.items}:
+            for at in self._distinct(source):
+                self.shelves[shelves[values.pool.texts.item(at)]].append(at)
         self._quoted: dict[MemoryId, list[Span]] = defaultdict(list)
 
-    async def offers(self, source: int) -> Source:
-        """The passages of one source."""
+    async def offers(self, shelf: Shelf) -> Source:
+        """The passages of one shelf."""
         draft = self._draft
-        for rank, at in enumerate(self._distinct(source)):
+        for rank, at in enumerate(self.shelves[shelf]):
             memory = self._memory_of(at)
             worth = self._worth.item(at)
             is_match = self._values.matches_itself.item(at)
@@ -147,8 +178,7 @@ class Library:
             tokens = self._pool.tokens.item(at)
             if tokens <= draft.packing.room:
                 offer = Offer(min(worth, self._best_worth), tokens + ENTRY_TOKENS)
-                if source == NOTES and rank == 0 and MIN_PRIORITY <= offer.worth < LESSER_WORTH:
-                    # An agent's earlier runs match its task best, and could crowd out a finding.
+                if shelf.has_findings and rank == 0 and MIN_PRIORITY <= offer.worth < LESSER_WORTH:
                     offer = offer._replace(worth=LESSER_WORTH)
                 is_unwanted = is_pleasantry(memory.content) or self._has_unasked_secret(at)
                 if is_unwanted or not (yield offer) or self._add(at):

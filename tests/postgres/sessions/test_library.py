@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from functools import partial
 
 import pytest
@@ -252,3 +253,25 @@ async def test_an_agents_own_long_reports_leave_room_for_a_colleagues_finding(te
         await post(team, "sessions/append", agent_id="triage", session=f"{week}", messages=messages)
     for budget in range(300, 700, 20):
         assert finding in (await context(team, task.format(9), max_tokens=budget))["text"], budget
+
+
+@pytest.mark.parametrize("finder", ["oncall", "triage"])
+async def test_reports_that_are_stored_as_notes_leave_room_for_a_finding(team, finder):
+    finding = "The flour supplier Aldermill raises its prices by nine percent in March"
+    await store(team, finder, {"content": finding})
+    task = "Write the bakery's purchasing report of week {}. Cover suppliers, prices and risks."
+    goods = ["butter", "yeast", "sugar", "eggs", "milk", "salt", "cocoa", "honey", "boxes"]
+    trends = ["rose slightly", "fell a little", "did not move", "varied by region"]
+    steps = ["ask for a second offer", "keep the order", "renegotiate", "watch the stock"]
+    dice = random.Random(1)
+    for week in range(5):
+        lines = [
+            f"The price of {dice.choice(goods)} {dice.choice(trends)}, we used "
+            f"{dice.randint(10, 900)} kilos, and purchasing should {dice.choice(steps)}."
+            for _ in range(50)
+        ]
+        await store(team, "triage", {"content": "\n".join([task.format(week), *lines])})
+    for budget in (500, 1_000, 2_000):
+        text = (await context(team, task.format(9), max_tokens=budget))["text"]
+        assert finding in text, budget
+        assert "kilos" in text

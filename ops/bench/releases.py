@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
+import sys
+import tempfile
 import tomllib
 from pathlib import Path
 from typing import Final
@@ -10,18 +13,32 @@ from typing import Final
 from ops.mesh.nodes import ROOT, compile_kernels
 
 LAST_RELEASE: Final = "478911b8"  # 0.9
+BUILT: Final = Path(sys.prefix) / "releases"
+"""The environment keeps the commits that were exported, since compiling one takes a minute."""
 
 
 def export(commit: str, folder: Path) -> Path:
     """Write the files of a commit of this repository into a new folder, and return that."""
-    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
+    command = ["git", "rev-parse", "--verify", "--quiet", f"{commit}^{{commit}}"]
+    found = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    if found.returncode:
         raise SystemExit(f"{commit} is not a commit of this repository")
-    folder.mkdir()
-    subprocess.run(["tar", "-x"], cwd=folder, input=archive.stdout, check=True)
+    built = BUILT / found.stdout.strip()
+    if not built.exists():
+        _build(commit, built)
+    return shutil.copytree(built, folder, symlinks=True)
+
+
+def _build(commit: str, built: Path) -> None:
+    """The folder appears only when it is complete."""
+    BUILT.mkdir(exist_ok=True)
+    folder = Path(tempfile.mkdtemp(dir=BUILT))
+    folder.chmod(0o755)
+    archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
+    subprocess.run(["tar", "-x"], cwd=folder, input=archive, check=True)
     _write_metadata(folder)
     compile_kernels(folder)
-    return folder
+    folder.rename(built)
 
 
 def _write_metadata(folder: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Iterator
 from functools import partial
@@ -66,7 +67,8 @@ def imports(store: Store) -> Iterator[Call]:
 
     def new_file(file: str) -> str:
         name = new_agent()
-        texts = [store.text() for _ in range(store.count(TEXTS_IN_A_FILE))]
+        # The writers of samples escape nothing.
+        texts = [re.sub(r"\W+", " ", store.text()) for _ in range(store.count(TEXTS_IN_A_FILE))]
         (store.home / name).mkdir()
         (store.home / name / file).write_bytes(sample(file, texts))
         return name

@@ -233,7 +233,8 @@ class _Run:
 
     def _restart(self, ceiling: int) -> None:
         self.node.stop()
-        self.node.write_config({"eviction": {"ceiling": ceiling}})
+        # With `idle`, a start would leave the cold memories cold.
+        self.node.write_config({"eviction": {"ceiling": ceiling, "idle": None}})
         self.node.start()
 
     def _questions(self, kind: int) -> list[Question]:

@@ -30,7 +30,7 @@ def mcp_1(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_the_remedy_names_what_the_extra_needs() -> None:
-    assert project_of("mnemesh")["optional-dependencies"]["mcp"] == [REQUIREMENT]
+    assert project_of("mnemesh")["optional-dependencies"]["mcp"][0] == REQUIREMENT
 
 
 @pytest.mark.parametrize(

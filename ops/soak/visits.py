@@ -83,7 +83,10 @@ class Visits:
         conversation = user.sessions[session]
         conversation += new_turns
         messages = [{"role": turn.role, "content": turn.content} for turn in conversation]
-        appended = await self._client.append_turns(session, messages, user_id=user.id)
+        position = 0 if len(messages) == 2 else None  # without it, a single exchange is always new
+        appended = await self._client.append_turns(
+            session, messages, user_id=user.id, position=position
+        )
         if len(appended.ids) != len(new_turns):
             fault = Lost if len(appended.ids) < len(new_turns) else Returned
             raise fault(f"{len(new_turns)} new turns of {user.id} were stored as {appended}")
@@ -93,8 +96,7 @@ class Visits:
     async def _edit(self, user: User, session: str) -> None:
         """Regenerate the last reply, or rewrite its prompt too."""
         conversation = user.sessions[session]
-        is_first_exchange = len(conversation) == 2  # a node cannot tell an edit of that prompt
-        count = 1 if is_first_exchange else self._random.randint(1, 2)
+        count = self._random.randint(1, 2)
         replaced = [conversation.pop() for _ in range(count)]
         edits = self._new_exchange()[-count:]
         for turn in edits:

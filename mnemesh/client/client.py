@@ -414,8 +414,9 @@ class Client(BrowsingCalls, FileImports, ItemCalls, SessionCalls):
     ) -> Sequence[Outcome]:
         """Store up to 500 memories in one commit; an invalid one has `fault` set in its outcome.
 
-        Each is a text, a MemoryDraft, or a dict with the arguments of `remember` other than `facts`
-        and `hints`. A value of the wrong type raises InvalidArgument, and nothing is stored.
+        Each is a text, a MemoryDraft, or a dict with the arguments of `remember` other than
+        `facts`, `hints`, `captured_at` and `unless_erased_since`. A value of the wrong type raises
+        InvalidArgument, and nothing is stored.
         """
         given = tuple(convert_each(drafts, "drafts", as_memory_draft))
         fields = {"memories": given, "user_id": self._named(user_id), "brief": True}

@@ -48,7 +48,7 @@ STORES: Final = frozenset(
     )
 )
 """The operations that store a caller's text."""
-ENDED_BY_ERASURE: Final = frozenset(("append_turns", "put_items", "remember", "remember_batch"))
+ENDED_BY_ERASURE: Final = STORES | {"start_session"}
 """In a framework's run, the node refuses these once their owner has been erased."""
 RETURN_SUMMARY: Final = ("start_session", "end_session")
 """Writes whose result has a stored text, which a closed block must not get."""
@@ -85,11 +85,10 @@ async def _send(
     hides_summary = operation in RETURN_SUMMARY and _is_late_and_unnamed(actor, fields)
     if "user_id" in fields or "lines" in fields:
         actor, fields = for_acting_user(route, actor, operation, fields, is_read=is_read)
-    if operation in ENDED_BY_ERASURE:
-        fields = _with_start_of_run(route, fields)
+    run_began_ms = _start_of_run_ms(route) if operation in ENDED_BY_ERASURE else None
     may_repeat = is_read or is_repeatable(operation, fields)
     result = await route.request(
-        Request(operation, input_json(operation, fields), actor, may_repeat)
+        Request(operation, input_json(operation, fields), actor, may_repeat, run_began_ms)
     )
     try:
         answer = read_result(result.data, result.media_type, kind)
@@ -161,11 +160,11 @@ def for_acting_user(
     return Actor(actor.agent, msgspec.structs.replace(users, user_id=user_id)), fields
 
 
-def _with_start_of_run(route: Route, fields: Mapping[str, Any]) -> Mapping[str, Any]:
+def _start_of_run_ms(route: Route) -> int | None:
     began_at = start_of_run()
-    if began_at is None or fields.get("unless_erased_since") is not None:
-        return fields
-    return {**fields, "unless_erased_since": route.destination.on_node_clock(began_at).isoformat()}
+    if began_at is None:
+        return None
+    return int(route.destination.on_node_clock(began_at).timestamp() * 1000)
 
 
 def _is_late_and_unnamed(actor: Actor, fields: Mapping[str, Any]) -> bool:

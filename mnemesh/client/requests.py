@@ -28,11 +28,16 @@ class Request(NamedTuple):
     input: bytes = b"{}"
     actor: Actor = Actor()
     is_repeatable: bool = True
+    run_began_ms: int | None = None
 
     def frame(self, number: int, attempts: Attempts, node_time: int) -> bytes:
         """The frame of the next attempt."""
         seen = attempts.time_to_send(node_time)
-        return encode(messages.Invoke(number, self.operation, self.input, *self.actor, seen))
+        return encode(
+            messages.Invoke(
+                number, self.operation, self.input, *self.actor, seen, self.run_began_ms
+            )
+        )
 
 
 def checked_input(text: bytes) -> bytes:

@@ -42,7 +42,7 @@ _one_memory: Final = msgspec.json.Decoder(_OneMemory)
 
 def can_share_commit(request: messages.Invoke) -> bool:
     """Whether a request stores one memory, and nothing else."""
-    if request.operation != remember.name:
+    if request.operation != remember.name or request.run_began_ms is not None:
         return False
     try:
         _one_memory.decode(request.input)

@@ -14,6 +14,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -44,7 +45,7 @@ from node.memory.operations.writes import remember
 from node.search.query import now_ms
 from node.services import Services
 from storage.errors import MnemeshError, NotFound, ScopeErased
-from storage.model import AgentId, AgentProfile, Hlc, id_text
+from storage.model import AgentId, AgentProfile, Hlc, from_ms, id_text
 
 log = logging.getLogger(__name__)
 
@@ -78,6 +79,7 @@ class WriteTerms(NamedTuple):
 
     seen: Hlc | None = None
     is_general: bool = False
+    run_began_at: datetime | None = None
 
 
 NO_TERMS: Final = WriteTerms()
@@ -253,6 +255,7 @@ class AgentSession:
             agent,
             seen=terms.seen,
             is_general=terms.is_general,
+            run_began_at=terms.run_began_at,
         )
 
     # --- requests ----------------------------------------------------------------------------
@@ -512,7 +515,9 @@ class AgentSession:
 
 
 def _terms(request: messages.Invoke) -> WriteTerms:
-    return WriteTerms(request.seen, request.users is not None and request.users.is_general)
+    is_general = request.users is not None and request.users.is_general
+    run_began_at = None if request.run_began_ms is None else from_ms(request.run_began_ms)
+    return WriteTerms(request.seen, is_general, run_began_at)
 
 
 def _for_users(call: Call, users: messages.Users | None) -> Call:

@@ -7,6 +7,7 @@ from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
+from datetime import datetime
 from difflib import get_close_matches
 from functools import lru_cache
 from itertools import islice
@@ -47,6 +48,7 @@ from node.agents.node_names import find_node
 from node.agents.user_guard import UserRequired
 from node.api.inputs import Input
 from node.api.route import Reply, Route
+from node.memory.writing.queued_writes import check_not_erased
 from node.process.barrier import Barrier
 from node.process.roles import Role
 from node.services import Services
@@ -293,6 +295,8 @@ class Call(msgspec.Struct, frozen=True):
     """The node's time that the caller saw before it first sent this call; see `late_writes`."""
     is_general: bool = False
     """Whether the transport says that the call has no user on purpose; see `writer`."""
+    run_began_at: datetime | None = None
+    """For a write in a framework's run, when that began. An erasure since then wins."""
 
     @property
     def users(self) -> UserView:
@@ -382,6 +386,9 @@ class Call(msgspec.Struct, frozen=True):
             return await self._handle(given)
 
     async def _handle(self, given: Any) -> Any:
+        if since := getattr(given, "unless_erased_since", None) or self.run_began_at:
+            writer = self.for_input(given).agent(getattr(given, "agent_id", None))
+            await check_not_erased(self.services.writing, writer.owner, since)
         barrier = self.services.readers.barrier
         if barrier is not None and self.operation.may_remove:
             return await self._handle_removal(barrier, given)

@@ -20,7 +20,7 @@ from storage.local_node import LocalNode
 from storage.memory_changes import Cause
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
-from storage.rows.deletion import removal_marks, user_scopes
+from storage.rows.deletion import user_scopes
 from storage.rows.knowledge import derived_memories
 from storage.rows.memory import imported, memories
 from storage.rows.privacy import orders, restrictions
@@ -44,7 +44,6 @@ async def restrict(
         own = [row for row in rows if context.node.keys.has_agent(row.agent_id)]
         live = [row for row in own if row.deleted_at is None]
         await hide_rows(tx, context.node, live, Cause.RESTRICTION, actor=actor, reason=REASON)
-        await removal_marks.mark_repeats(tx, context.node.removal(), ids=[row.id for row in live])
         own_ids = {row.id for row in own}
         copies = [row for row in rows if row.id not in own_ids and row.deleted_at is None]
         await hide_copies(tx, context.node, copies, Cause.RESTRICTION, actor=actor, reason=REASON)

@@ -68,6 +68,8 @@ class Invoke(Message, tag=2, frozen=True):
     users: Users | None = None
     # for a write: the node's time before its first attempt, from a `Welcome` or a `Late`
     seen: Sequence | None = None
+    # for a write in a framework's run: when that began on the node's clock, in Unix milliseconds
+    run_began_ms: Annotated[int, Meta(ge=0, le=1 << 47)] | None = None
 
 
 class Watch(Message, tag=3, frozen=True):

@@ -203,7 +203,12 @@ def _project_info(project: ProjectAccess) -> ProjectInfo:
     )
 
 
-@operation((Permission.RECALL, Permission.ERASE), Route("GET", "/api/projects"), reach="within")
+@operation(
+    (Permission.RECALL, Permission.ERASE),
+    Route("GET", "/api/projects"),
+    reach="within",
+    same_for_all_users=True,
+)
 async def list_projects(call: Call, given: Nothing) -> ProjectList:
     """List the projects of this node that the caller may access.
 

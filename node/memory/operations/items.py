@@ -32,7 +32,6 @@ from node.api.results import Count, JsonObject, Result, Time, UsedLimit
 from node.api.route import Route
 from node.memory.items import store
 from node.memory.items.store import ABSENT, MAX_KEYS, Absent, Key, NewItem
-from node.memory.writing.queued_writes import check_not_erased
 from node.search.query import MAX_QUERY_CHARACTERS
 from node.validation import field_error, not_allowed
 from storage.errors import InvalidInput
@@ -258,8 +257,6 @@ async def put_items(call: Call, given: PutItemsInput) -> int:
         for each in given.items
     ]
     context = call.services.writing
-    if since := given.unless_erased_since:
-        await check_not_erased(context, agent.owner, since)
     keys = [draft.key for draft in drafts]
     async with store.writing(context, agent, keys, given.if_version, shared=given.shared):
         return await store.put(

@@ -273,8 +273,6 @@ class BatchInput(Input):
     general: General = False  # it has no user on purpose; needed once the agent serves users
     project: Name | None = None
     brief: bool = False
-    # When the run began that these texts come from. An erasure since then wins.
-    unless_erased_since: Timestamp = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -435,8 +433,6 @@ async def remember(call: Call, given: RememberInput) -> Stored:
     is_one_text = not (given.messages or given.chunks or given.facts or given.hints)
     if given.captured_at is not None and not is_one_text:
         raise InvalidInput("captured_at cannot be combined with messages, chunks, facts or hints")
-    if since := given.unless_erased_since:
-        await check_not_erased(call.services.writing, call.agent(given.agent_id).owner, since)
     if given.messages is not None:
         return await _remember_messages(call, given, given.messages)
     draft = make_draft(call, given)
@@ -605,12 +601,7 @@ async def remember_batch(call: Call, given: BatchInput) -> list[Outcome]:
             item = replace(item, agent_id=agent_id, project=project, general=general)
         return make_draft(call, item)
 
-    async def store(drafts: list[Draft]) -> list[Outcome]:
-        if since := given.unless_erased_since:
-            for owner in {each.owner for each in drafts}:
-                await check_not_erased(call.services.writing, owner, since)
-        return await remembering.remember_batch(call.services.writing, drafts)
-
+    store = partial(remembering.remember_batch, call.services.writing)
     outcomes = await outcomes_of(call, given.memories, draft, store)
     count_deduped(call, outcomes)
     return outcomes
@@ -637,6 +628,9 @@ async def outcomes_of[T](
             drafts[position] = make(item)
         except MnemeshError as error:
             outcomes[position] = error
+    if call.run_began_at is not None:  # an item may name a user of its own
+        for owner in {each.owner for each in drafts.values()}:
+            await check_not_erased(call.services.writing, owner, call.run_began_at)
     if drafts:
         positions = sorted(drafts)
         ready = await call.services.scrubbing.drafts([drafts[each] for each in positions])

@@ -50,7 +50,7 @@ from storage.group_commit import CommitItem, GroupCommit
 from storage.metadata import have_conflict, includes, metadata_object, metadata_text
 from storage.model import ID_BYTES, Memory, MemoryId, id_text
 from storage.rows.memory import duplicates, memories, new_memories
-from storage.rows.memory.duplicates import GivenText
+from storage.rows.memory.duplicates import GivenText, KeyedChange
 from storage.rows.memory.new_memories import CHUNK
 from storage.text.terms import has_unspaced
 
@@ -556,5 +556,13 @@ async def _to_merge(
         is_repeat = is_repeat or draft.superseded_at is not None  # the past does not change
         if not is_repeat and (draft.exported is None or not draft.exported.is_same(memory)):
             equal[position] = memory
+    keyed = {
+        at: KeyedChange(memory, key, drafts[at].content.given)
+        for at, memory in equal.items()
+        if (key := drafts[at].draft.idempotency_key)
+    }
+    if keyed:
+        for at in await context.db.read(duplicates.outdated_retries, keyed):
+            del equal[at]
     ids = [memory.id for at, memory in equal.items() if drafts[at].source_digest is not None]
     return equal, await context.db.read(new_memories.source_digests, ids) if ids else {}

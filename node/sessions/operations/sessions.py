@@ -40,7 +40,6 @@ from node.api.route import MAX_IMPORT, Route
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.memory.operations.writes import MemoryInput, Message, make_draft, turns_of
 from node.memory.writing.late_writes import marks_of
-from node.memory.writing.queued_writes import check_not_erased
 from node.memory.writing.scrubbing import Said, Scrubbed, place_of
 from node.sessions import new_turns
 from node.sessions.operations.cursors import SessionCursor, write_cursor
@@ -303,8 +302,6 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
     if given.by_time and given.idempotency_key is not None:
         raise InvalidInput("by_time needs no idempotency_key: a message is recognised by its time")
     agent = call.agent(given.agent_id)
-    if since := given.unless_erased_since:
-        await check_not_erased(call.services.writing, agent.owner, since)
     key = session_key(agent, given.session)
     common = MemoryInput(
         content="",

@@ -3068,6 +3068,10 @@ CREATE INDEX memory_history_age ON public.memory_history USING btree (created_at
 
 CREATE INDEX memory_history_agent ON public.memory_history USING btree (agent_id);
 
+CREATE INDEX memory_history_keys ON public.memory_history USING btree (((metadata ->> 'idempotencyKey'::text)), public.user_key(user_id)) WHERE ((metadata ->> 'idempotencyKey'::text) IS NOT NULL);
+ALTER INDEX public.memory_history_keys ALTER COLUMN 1 SET STATISTICS 0;
+ALTER INDEX public.memory_history_keys ALTER COLUMN 2 SET STATISTICS 0;
+
 CREATE INDEX memory_history_marked ON public.memory_history USING btree (agent_id, id) WHERE (marks IS NOT NULL);
 
 CREATE INDEX memory_history_memory ON public.memory_history USING btree (memory_id, id);

@@ -36,6 +36,14 @@ class KeyedWrite(NamedTuple):
     has_same_text: bool
 
 
+class KeyedChange(NamedTuple):
+    """A write with an idempotency key that would change the memory which it has found."""
+
+    found: Memory
+    key: str
+    text: str
+
+
 class Repeats(NamedTuple):
     """How a batch has repeated one memory."""
 
@@ -130,6 +138,19 @@ def _identities(given: Sequence[Memory]) -> dict[str, Any]:
         "created_at": [each.created_at for each in given],
         "superseded": [each.superseded_by is not None for each in given],
     }
+
+
+async def outdated_retries(tx: Tx, changes: Mapping[int, KeyedChange]) -> set[int]:
+    """The keys of the changes that have taken effect before, and would undo a later one."""
+    rows = await tx.fetch(
+        SQL.outdated_retries,
+        ids=[each.found.id for each in changes.values()],
+        keys=[each.key for each in changes.values()],
+        texts=[each.text for each in changes.values()],
+        is_present=[each.text == each.found.content for each in changes.values()],
+    )
+    keys = [*changes]
+    return {keys[row["at"] - 1] for row in rows}
 
 
 async def count_repeats(tx: Tx, repeats: Mapping[MemoryId, Repeats], now: datetime) -> None:

@@ -52,7 +52,7 @@ FROM {given_identities}, LATERAL (
 SELECT g.at, found.*, NOT EXISTS (SELECT FROM live_rows l WHERE l.id = found.id OFFSET 0) AS is_erased
 FROM {given_identities}, LATERAL (
     SELECT m.* FROM memory_rows m
-    WHERE m.id = ANY (ARRAY(SELECT o.id FROM memories o WHERE {hides_given_key}))
+    WHERE m.id = ANY (ARRAY({hidden_with_given_key}))
     ORDER BY m.id LIMIT 1
     FOR UPDATE OF m) found;
 
@@ -96,6 +96,19 @@ LATERAL (
     WHERE g.source_id IS NULL AND {has_given_text}
       AND (o.agent_id, CASE WHEN o.dated THEN o.created_at END) IS NOT DISTINCT FROM (g.agent_id, g.created_at)
     LIMIT 1) found;
+
+-- name: outdated_retries
+-- The numbers, from 1, of the given writes whose key has found their memory before, if that memory has changed since
+-- it had their text. The attempt that asks has its own event.
+SELECT g.at
+FROM unnest((SELECT :ids::bytea[]), (SELECT :keys::text[]), (SELECT :texts::text[]), (SELECT :is_present::boolean[]))
+     WITH ORDINALITY AS g (id, key, text, is_present, at),
+LATERAL (
+    SELECT min(h.id) AS first, count(*) AS attempts FROM memory_history h
+    WHERE h.memory_id = g.id AND h.metadata ->> 'idempotencyKey' = g.key) keyed
+WHERE keyed.attempts > 1 AND EXISTS (
+    SELECT FROM memory_history u
+    WHERE u.memory_id = g.id AND u.id > keyed.first AND u.event = 'updated' AND (g.is_present OR u.old_content = g.text));
 
 -- name: count_repeats
 -- Count repeated stores of memories, each given once. With `repeated_by`, note it in the history, unless an

@@ -236,7 +236,9 @@ async def test_only_adapters_inherit_the_user_of_a_run_and_they_may_name_another
     assert expected.items() <= (await owners(port)).items()
 
 
-async def test_a_tool_stores_nothing_for_a_user_who_was_erased_during_the_run(port: Port) -> None:
+async def test_a_tool_stores_nothing_for_a_user_erased_during_the_run(port: Port, tmp_path) -> None:
+    (tmp_path / "upload.md").write_text("# Upload\n\nA file of Ann.\n")
+    claim = {"entity": "Ann", "aspect": "life", "claim_key": "home", "value": "Bergen"}
     port.edge.world.now[0] = datetime.now(UTC)
     async with port.client() as client:
         ann = client.for_user("ann")
@@ -250,6 +252,11 @@ async def test_a_tool_stores_nothing_for_a_user_who_was_erased_during_the_run(po
                 lambda: ann.remember_messages(HELLO),
                 lambda: ann.put_item("prefs", "theme", {"name": "item"}),
                 lambda: ann.api.append_turns(session="monday", messages=HELLO),
+                lambda: ann.api.change_ontology(operation="set_claim_value", payload=claim),
+                lambda: ann.start_session("monday"),
+                lambda: ann.end_session("monday", summary="a summary"),
+                lambda: ann.import_files(tmp_path / "upload.md"),
+                lambda: client.remember_batch([{"content": "named", "user_id": "ann"}]),
             ):
                 with pytest.raises(Refused, match="erased"):
                     await call()

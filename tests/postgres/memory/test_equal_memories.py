@@ -239,3 +239,23 @@ async def test_of_two_texts_for_a_source_in_one_batch_the_last_wins(edge: Edge, 
     answer = await edge.post("/api/memory/remember/batch", {"memories": memories})
     (memory_id,) = {each["id"] for each in answer.json()["results"]}
     assert (await row(edge, memory_id))["content"] == "Friday"
+
+
+@pytest.mark.parametrize("field", ["content", "metadata"])
+@pytest.mark.parametrize("retried", [[0], [1], [2], [3], [1, 2], [0, 1, 2, 3]])
+async def test_a_retry_undoes_no_later_change_of_its_source(edge: Edge, field, retried):
+    writes = [
+        {"content": "The price", "source_id": "price", "idempotency_key": f"key{number}"}
+        | {field: f"{price} euros" if field == "content" else {"euros": price}}
+        for number, price in enumerate((10, 10, 20, 30))
+    ]
+
+    async def send(*memories):
+        answer = await edge.post("/api/memory/remember/batch", {"memories": memories})
+        (memory_id,) = {each["id"] for each in answer.json()["results"]}
+        return (await edge.get(f"/api/memory/{memory_id}")).json()[field]
+
+    for write in writes:
+        assert await send(write) == write[field]
+    assert await send(*(writes[at] for at in retried)) == writes[-1][field]
+    assert await send(writes[2] | {"idempotency_key": "new"}) == writes[2][field]

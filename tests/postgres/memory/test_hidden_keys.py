@@ -42,8 +42,11 @@ async def test_a_write_that_only_found_a_restricted_text_does_not_store_it(edge:
     stored = await send(edge, "remember", idempotency_key="first")
     assert (await send(edge, "remember"))["id"] == stored["id"]
     await edge.post("/api/restrictions", {"memories": [stored["id"]]})
-    assert (await send(edge, "remember"))["code"] == "tombstoned"
+    assert (await send(edge, "remember"))["code"] == "withheld"
     assert await listed(edge) == []
+    assert not (await send(edge, "remember", scope="other"))["deduped"]
+    await edge.post("/api/restrictions/lift", {"memories": [stored["id"]]})
+    assert (await send(edge, "remember"))["id"] == stored["id"]
 
 
 @pytest.mark.parametrize("way", ["remember", "import"])

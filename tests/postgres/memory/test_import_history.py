@@ -440,6 +440,17 @@ async def test_python_imports_and_syncs(port: Port, repo: Repo) -> None:
     assert await spans(port.edge) == [("ten", "2024-01-01", None, None)]
 
 
+async def test_a_client_of_a_user_imports_and_syncs(port: Port, repo: Repo) -> None:
+    async with open_client(f"unix:{port.path}") as client:
+        ann = client.for_user("ann")
+        told = await ann.import_files(with_three_ports(repo).folder, history=True)
+        assert (told.stored, told.earlier, told.commits, told.errors) == (1, 2, 3, [])
+        repo.commit("2024-01-01", {"ops.md": None, "gate.md": "It closes at ten"})
+        told = await ann.import_files(repo.folder, sync=True)
+        assert (told.stored, told.deleted, told.errors) == (1, 1, [])
+        assert {each.user_id for each in (await ann.list()).memories} == {"ann"}
+
+
 async def test_only_the_own_sections_can_be_placed(served: Edge, repo: Repo) -> None:
     await sync(served, with_three_ports(repo))
     await done(served, "agent", "add", "other")

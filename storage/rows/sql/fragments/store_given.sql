@@ -15,7 +15,7 @@ added AS (
            original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at, user_id,
            corrects, held_from, stated_in, stated_as, (:weights::smallint[])[array_position(:standing::bytea[], g.id::bytea)]
     FROM given g
-    WHERE (g.idempotency_key IS NULL OR NOT EXISTS (SELECT FROM memories o WHERE {hides_given_key} OFFSET 0))
+    WHERE (g.idempotency_key IS NULL OR NOT EXISTS ({hidden_with_given_key}))
       AND (:as_variants::boolean OR g.source_id IS NOT NULL OR NOT EXISTS (
         -- IS NOT DISTINCT FROM keeps the planner from choosing the index of agents.
         SELECT FROM memories m

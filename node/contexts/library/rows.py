@@ -25,7 +25,7 @@ from node.contexts.library import shelves
 from node.contexts.tables import Tables, View
 from node.contexts.tokens import CHARS_PER_TOKEN
 from node.memory.writing.drafts import DEFAULT_TYPE
-from storage.filter_columns import TYPE, needs_records
+from storage.filter_columns import AGENT, TYPE, needs_records
 from storage.filters import in_repository
 from storage.kernels.tables import Scope
 from storage.kernels.vectors import Centred, cosines_at
@@ -48,6 +48,7 @@ ENTRY_OVERHEAD_CHARS: Final = 20
 SEEDS: Final = 3
 """This many of the best notes bring the others of their threads."""
 READ_PER_SEED: Final = 15
+READ_FINDINGS: Final = 3
 MEANING_WEIGHT: Final = 0.4
 
 
@@ -170,6 +171,7 @@ def _pick(tables: Tables, wanted: Reading, view: View) -> _Picked:
             early = ranked[column_at(scope, "created", places[ranked]) < end_ms]
             is_read[early[: _count_within(scope, places[early], chars // 2)]] = True
         if source == shelves.NOTES:
+            is_read[ranked[_best_findings(tables, scope, places[ranked])]] = True
             seeds = ranked[:SEEDS]
             dimension = tables.context.embedder.dimension
             nearness = np.zeros((len(seeds), len(places)), np.float32)
@@ -192,6 +194,16 @@ def _pick(tables: Tables, wanted: Reading, view: View) -> _Picked:
     seed_ids = [*map(id_of, scope.memories_at(places[seeds]))]
     found = Found(len(places), (), words, rarities, seed_ids)
     return _Picked(found, scope.memories_at(places[read]), list(values))
+
+
+def _best_findings(tables: Tables, scope: Scope, ranked: ScopePlaces) -> Places:
+    """The indexes of the viewer's best short notes and of its colleagues', among ranked notes."""
+    is_short = column_at(scope, "traits", ranked) & LENGTH <= shelves.MAX_SHORT_NOTE_CHARS
+    of_viewer = AGENT.one_of([tables.viewer.agent_id])
+    is_own = of_viewer.among(column_at(scope, of_viewer.column, ranked))
+    own = places_in(is_short & is_own)
+    of_colleagues = places_in(is_short & ~is_own)
+    return np.append(own[:READ_FINDINGS], of_colleagues[:READ_FINDINGS])
 
 
 def _searched_words(question: Question) -> Words:

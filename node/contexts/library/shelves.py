@@ -26,6 +26,7 @@ ROW_NAMES: Final = ("kinds", "speakers", "sequences", "sources")
 NOTES: Final = 0
 DOCUMENTS: Final = 1
 MAX_NOTES_OF_TYPE: Final = 500
+MAX_SHORT_NOTE_CHARS: Final = 1_200
 _FIRST_OF_RECORDS: Final = 2
 _OF_USER: Final = HAS_USER.one_of([True])
 _SAID_OR_DERIVED: Final = SOURCE_TYPE.one_of([TURN, *DERIVED])
@@ -58,6 +59,10 @@ def sources_of(rows: Rows) -> NDArray[np.intp]:
     sources = (types + _FIRST_OF_RECORDS) * is_record
     sources[has_place & (rows["speakers"] == 0)] = DOCUMENTS
     return sources
+
+
+def is_long(note: Resident) -> bool:
+    return len(note.content) > MAX_SHORT_NOTE_CHARS
 
 
 def is_in_library(memory: Resident) -> bool:

@@ -19,7 +19,7 @@ from node.contexts.draft import Considered, ContextDraft
 from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS, worth_of
 from node.contexts.library.replacements import read_replacements
 from node.contexts.library.rows import Found, Item, Reading, applies_here, read_library
-from node.contexts.library.shelves import NOTES, is_in_library
+from node.contexts.library.shelves import NOTES, is_in_library, is_long
 from node.contexts.library.values import PASSAGE_BYTES, Values
 from node.contexts.packing import Entry
 from node.contexts.secret_texts import has_secret
@@ -38,8 +38,6 @@ ENTRY_TOKENS: Final = 20
 """About what the date, the author and the headings of an entry take."""
 MISSED_SHARE: Final = 0.5
 """A memory that does not fit counts as omitted if it has this share of the best one's worth."""
-
-MAX_SHORT_NOTE_CHARS: Final = 3 * PASSAGE_BYTES
 
 type Replacements = Mapping[MemoryId, Resident]
 type Companions = Callable[[Entry], Sequence[Entry]]
@@ -62,7 +60,7 @@ class Shelf(NamedTuple):
         memory = item.memory
         if item.source != NOTES:
             return cls(item.source)
-        return cls(NOTES, memory.agent_id == reader, len(memory.content) > MAX_SHORT_NOTE_CHARS)
+        return cls(NOTES, memory.agent_id == reader, is_long(memory))
 
     @property
     def has_findings(self) -> bool:

@@ -4,7 +4,8 @@ A passage is worth its match, by meaning and by words. The file and headings abo
 its words, as do a record's author and a type that the question names. Then:
 
 - A memory of a small source counts more, or thirty notes would drown among 2,000 commits.
-- A good note brings its thread: the notes that share its rare words or its meaning.
+- A good note brings its thread: the notes that share its rare words or its meaning. Long notes have
+  no threads, since what two of them share says little about the passage that matches.
 - What held in a period that the question names counts more.
 - A short passage goes first, slightly.
 
@@ -22,7 +23,7 @@ from numpy.typing import NDArray
 from node.contexts.columns import Floats, Mask
 from node.contexts.hits import RatedHits, least_relevance
 from node.contexts.library.rows import Found, Item, meaning_and_words
-from node.contexts.library.shelves import DOCUMENTS, NOTES
+from node.contexts.library.shelves import DOCUMENTS, NOTES, is_long
 from node.embed.calibration import MEANING_SHARE
 from node.search.ranking.periods import DAY_MS
 from storage.file_names import file_of
@@ -124,7 +125,7 @@ class Values:
         items = self._items
         links = np.zeros(len(items), np.float32)
         gains = np.zeros(len(items), np.float32)
-        indexes = [at for at, each in enumerate(items) if each.source == NOTES]
+        indexes = [at for at, x in enumerate(items) if x.source == NOTES and not is_long(x.memory)]
         notes = [items[at] for at in indexes]
         index_of = {each.memory.id: at for at, each in enumerate(notes)}
         if len(notes) < 2:

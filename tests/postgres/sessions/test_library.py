@@ -275,3 +275,33 @@ async def test_reports_that_are_stored_as_notes_leave_room_for_a_finding(team, f
         text = (await context(team, task.format(9), max_tokens=budget))["text"]
         assert finding in text, budget
         assert "kilos" in text
+
+
+def purchasing_report(dice, *inserted):
+    goods = ["butter", "yeast", "sugar", "eggs", "milk", "salt", "cocoa", "honey", "flour"]
+    steps = ["ask another supplier", "keep the order", "renegotiate the price", "watch the stock"]
+    lines = [
+        f"We used {dice.randint(10, 900)} kilos of {dice.choice(goods)}, and {dice.choice(steps)}."
+        for _ in range(60)
+    ]
+    return "\n".join(["Purchasing report", *lines[:40], *inserted, *lines[40:]])
+
+
+async def test_similar_reports_do_not_crowd_out_the_one_passage_that_matches(team):
+    dice = random.Random(2)
+    answer = "The cold room's compressor is leased from Polarkälte until June."
+    reports = [purchasing_report(dice, answer), *(purchasing_report(dice) for _ in range(12))]
+    await store(team, "triage", *({"content": each} for each in reports))
+    for budget in (300, 1_000):
+        found = await context(team, "Who leases us the compressor?", max_tokens=budget)
+        assert answer in found["text"], budget
+
+
+async def test_a_colleagues_finding_is_read_although_many_own_notes_match_better(team):
+    finding = "Aldermill has closed its mill and sells no more flour"
+    await store(team, "oncall", {"content": finding})
+    task = "Write a purchasing report on the flour supplier Aldermill, its price and its stock"
+    dice = random.Random(3)
+    notes = [f"Run {n}: {task}. It has {dice.randint(10, 900)} sacks." for n in range(60)]
+    await store(team, "triage", *({"content": each} for each in notes))
+    assert finding in (await context(team, task))["text"]

@@ -34,7 +34,7 @@ from storage.conversations import LONGEST_SILENCE
 from storage.errors import InvalidInput, NotFound, ScopeErased, Tombstoned
 from storage.filters import REPOSITORY, Filters, repository_of
 from storage.metadata import metadata_text
-from storage.model import AgentProfile, Hlc, Memory, MemoryId, Visibility
+from storage.model import AgentProfile, Hlc, Memory, MemoryId, Visibility, to_ms
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Tx
 from storage.rows.deletion import earlier_rows, removal_marks, user_scopes
@@ -371,11 +371,23 @@ class Sessions:
             return 0
         count = dated[max(refused)][0] + 1
         if any(turn.role.casefold() in USERS for turn in turns[:count]):
-            while count < len(turns) and turns[count].role.casefold() in REPLYING_ROLES:
+            while count < len(turns) and await self._is_unknown_reply(key, turns[count]):
                 count += 1
         if count == len(turns):
             raise refused[max(refused)]
         return count
+
+    async def _is_unknown_reply(self, key: SessionKey, turn: Turn) -> bool:
+        """A stored reply follows erased messages if the caller has dropped its question."""
+        if turn.role.casefold() not in REPLYING_ROLES:
+            return False
+        context = self._context
+        stored = await context.db.read(sessions.fingerprints, key, range(0), context.now())
+        message = message_of(turn)
+        return not any(
+            each.said_at and (each.digest, to_ms(each.said_at)) == (message.text, message.said_ms)
+            for each in stored
+        )
 
     async def set_summary(
         self,

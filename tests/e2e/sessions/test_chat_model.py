@@ -229,6 +229,22 @@ def test_a_dated_message_is_stored_right_after_a_restart_and_a_removal(node: Nod
         chat.check()
 
 
+@pytest.mark.parametrize("extra", ["dates", "both"])
+def test_a_reply_stays_that_follows_erased_messages_once_its_question_is_dropped(node, extra):
+    with BlockingClient(node.workspace) as memory:
+        chat = Chat(memory, "history", extra, random.Random(extra))
+        chat.say()
+        memory.api.erase_user(chat.name)
+        for each in chat.shown:
+            each.state = "erased"
+        chat.say()
+        question = chat.live[0]
+        chat.user.forget(question.id)
+        chat.shown.remove(question)
+        chat.say()
+        chat.check()
+
+
 @each_seed([0])
 def test_removed_text_stays_removed_and_no_message_is_lost(node: Node, seed: int) -> None:
     with BlockingClient(node.workspace) as memory:

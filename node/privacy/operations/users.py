@@ -58,13 +58,15 @@ from node.privacy.periods import reported_periods
 from node.privacy.spellings import other_spellings
 from node.privacy.viewers import find_viewers
 from storage.errors import Conflict, InvalidInput, MnemeshError, ScopeErased
-from storage.model import Handle, Memory, MemoryId, Scope, ScopeKind, iso_time
+from storage.model import Handle, Memory, MemoryId, Scope, ScopeKind, id_text, iso_time
 from storage.postgres.pool import Tx
 from storage.rows.deletion import erasures, holdings, scopes, user_scopes
 from storage.rows.deletion.holdings import LegalHold, PeerCopies
 from storage.rows.knowledge import related_rows
 from storage.rows.privacy import holds, orders, restrictions
 from storage.user_scope import UserScope
+
+ERASED_WITH_AGENT = "the agent was erased, with all its users"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -178,7 +180,7 @@ async def _named_owner(call: Call, given: _AnyInput) -> Scope:
     else:
         owner = Scope(ScopeKind.AGENT, call.agent(None).id)
     if isinstance(owner, str):
-        raise ScopeErased("the agent was erased, with all its users")
+        raise ScopeErased(ERASED_WITH_AGENT)
     return owner
 
 
@@ -324,7 +326,7 @@ async def _legal_hold(call: Call, covered: list[UserScope], places: Places) -> H
     return None
 
 
-async def _without_key(call: Call, owner: Scope, places: Places) -> NoSigningKey | None:
+async def _without_key(call: Call, owner: Scope, places: Places) -> MnemeshError | None:
     """The refusal for a project or for an agent of another node, if this node lacks its key."""
     services = call.services
     if await can_erase(services, owner):
@@ -341,6 +343,8 @@ async def _without_key(call: Call, owner: Scope, places: Places) -> NoSigningKey
             f"only its own node can erase a user of {_owner_text(places, owner)}, so nothing was "
             f"erased. Make this call on {' or '.join(homes)}"
         )
+    if isinstance(services.agents.missing(id_text(owner.id)), ScopeErased):  # under a legal hold
+        return ScopeErased(ERASED_WITH_AGENT)
     return None
 
 

@@ -55,6 +55,15 @@ async def test_what_is_held_outlasts_an_erasure_until_its_release(
     assert kinds.count("hold_placed") == kinds.count("hold_released") == 2
 
 
+@pytest.mark.slow
+async def test_a_user_of_an_erased_agent_with_held_rows_is_said_to_be_erased(served: Edge) -> None:
+    kept = await served.world.store(await served.world.agent("bob"), "an invoice")
+    await run(served, "hold", "memory", id_text(kept.id), *GROUND)
+    await run(served, "erase", "agent", "bob", "--yes")
+    answer = await served.post("/api/erasures/user", {"agent_id": "bob", "user_id": "ann"})
+    assert answer.json()["code"] == "scope_erased"
+
+
 async def test_a_hold_on_a_user_is_shown_as_such(served: Edge) -> None:
     await run(served, "remember", "Ann likes tea", "--user", "ann")
     placed = await run(served, "hold", "user", "ann", *GROUND)

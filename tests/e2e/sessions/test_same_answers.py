@@ -226,9 +226,11 @@ def checked_recall(client, query, conditions, rows, *, fast):
 def checked_context(client, query, conditions, rows):
     context = undegraded(client.context, query, 500, filters=filters(**conditions), now=NOW)
     for part in context.parts:
-        assert part.id in rows, (query, conditions, part)
+        # A question about the past also gets replaced memories, each with the end of its time.
+        row = client.get(part.id) if part.held_until else rows.get(part.id)
+        assert row is not None, (query, conditions, part)
         for passage in part.content.split("…"):
-            assert passage.strip() in rows[part.id].content
+            assert passage.strip() in row.content
     return {part.content for part in context.parts}
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -21,6 +22,7 @@ from tests.support.removals.expected import (
 from tests.support.removals.writes import ASPECT, ENTITY, NAMESPACES, SUBJECT
 
 DATED_KINDS = (Kind.NOTE, Kind.TURN, Kind.SUMMARY)  # a claim has the date of its source
+OUTDATED = re.compile(r"\[outdated since [^]]*]")  # names the key of a note's replaced claim
 
 
 @dataclass
@@ -73,7 +75,10 @@ class Reads:
     def context(self) -> Iterator[str]:
         """A context chooses among the memories, but must have a note or turn that is its prompt."""
         prompt = self.target.text if self.target else SUBJECT
-        found = markers_in(self.client.context(prompt, max_tokens=4_000).text)
+        text = self.client.context(prompt, max_tokens=4_000).text
+        replaced = [old for each in self.readable for old in each.replaces]
+        yield from _compare_excerpt("a mark", markers_in(*OUTDATED.findall(text)), replaced)
+        found = markers_in(OUTDATED.sub("", text))
         yield from _compare_excerpt("the context", found, self.readable)
         is_due = self.target in self.readable and self.target.kind in (Kind.NOTE, Kind.TURN)
         if is_due and {*found}.isdisjoint(markers_of(self.expected.with_claims(self.target))):

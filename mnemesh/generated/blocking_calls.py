@@ -187,8 +187,9 @@ class BlockingCalls(ABC):
     ) -> Sequence[Outcome]:
         """Store up to 500 memories in one commit; an invalid one has `fault` set in its outcome.
 
-        Each is a text, a MemoryDraft, or a dict with the arguments of `remember` other than `facts`
-        and `hints`. A value of the wrong type raises InvalidArgument, and nothing is stored.
+        Each is a text, a MemoryDraft, or a dict with the arguments of `remember` other than
+        `facts`, `hints`, `captured_at` and `unless_erased_since`. A value of the wrong type raises
+        InvalidArgument, and nothing is stored.
         """
         return self._call(lambda client: client.remember_batch(drafts, user_id=user_id))
 

@@ -4403,7 +4403,6 @@ class Operations:
         general: bool | None = None,
         project: str | None = None,
         brief: bool | None = None,
-        unless_erased_since: datetime | date | str | None = None,
     ) -> mnemesh.types.StoredBatch:
         """Store up to 500 memories; each has its own result.
 
@@ -4423,7 +4422,6 @@ class Operations:
                 "general": general,
                 "project": project,
                 "brief": brief,
-                "unless_erased_since": unless_erased_since,
             },
             is_read=False,
         )

@@ -56,7 +56,7 @@ def _measure(origin: Node, peer: Node, erasures: int) -> list[Counter[str]]:
     """The bytes that all erasures have added on the origin and on the peer, by place."""
     nodes = [origin, peer]
     for node in nodes:
-        node.config["erasure"]["physical"] = "manual"
+        node.config["erasure"] = {"physical": "manual"}
         node.write_config()
     start(nodes)
     peer.api.post("/api/projects", {"name": PROJECT})

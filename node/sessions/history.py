@@ -118,8 +118,7 @@ class _Alignment:
         is_lone = self._is_lone_exchange()
         for start in self._matcher.starts():
             match = self._matcher.longest_from(start)
-            is_unfinished = match.position == end and match.length < len(self._given)
-            if not match.equal or (is_lone and not is_unfinished):
+            if not match.equal or (is_lone and not self._is_unfinished(match)):
                 continue
             if self._continues(start, match) or self._is_edit(start, match):
                 found.append((match, match.position))
@@ -132,6 +131,13 @@ class _Alignment:
         if last_exchange(self._given, joins_questions=self._has_reply):
             return False
         return all(each.said_ms is None for each in self._given)
+
+    def _is_unfinished(self, match: Match) -> bool:
+        """Whether the match is a question that has no reply, or whose reply was dropped."""
+        if match.position == self._stored.end:
+            return match.length < len(self._given)
+        is_history = match.fate == "known" and match.length <= self._question
+        return is_history and not self._turns_after(match)
 
     def _rank(self, match: Match) -> tuple[int, ...]:
         """Prefer the match that covers the history, recognises most, and abandons least."""

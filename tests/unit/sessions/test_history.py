@@ -86,6 +86,7 @@ def test_the_new_messages_follow_the_last_turn(stored: str, given: str, fates: s
         ("abc_", "abcde", "kkken", 3),
         ("abCD", "abef", "kknn", 2),
         ("abcD", "abcx", "kkkn", 3),
+        ("aB", "acd", "knn", 1),  # without its forgotten reply, the history looks like one exchange
         ("ABcd", "abwx", "ffnn", 2),
         ("abcdEFgh", "abwdefghij", "kknnffnnnn", 2),  # an edit that keeps the later messages
     ],

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
 from typing import Final, NamedTuple
 
 import msgspec
@@ -16,14 +17,14 @@ import numpy as np
 
 from node.contexts.columns import places_in
 from node.contexts.draft import Considered, ContextDraft
-from node.contexts.hits import MIN_COVERAGE_FOR_SECRETS, worth_of
+from node.contexts.hits import CLEAR_RELEVANCE, MIN_COVERAGE_FOR_SECRETS, worth_of
 from node.contexts.library.replacements import read_replacements
 from node.contexts.library.rows import Found, Item, Reading, applies_here, read_library
 from node.contexts.library.shelves import NOTES, is_in_library, is_long
 from node.contexts.library.values import PASSAGE_BYTES, Values
 from node.contexts.packing import Entry
 from node.contexts.secret_texts import has_secret
-from node.contexts.sharing import FULL_WORTH, LESSER_WORTH, MIN_PRIORITY, Offer, Source
+from node.contexts.sharing import LESSER_WORTH, MIN_PRIORITY, Offer, Source
 from node.contexts.small_talk import is_pleasantry
 from node.sessions.summaries import quotation
 from storage.model import NO_DETAILS, AgentId, MemoryId, Resident, to_ms
@@ -36,6 +37,8 @@ from storage.text.sentences import Span
 
 ENTRY_TOKENS: Final = 20
 """About what the date, the author and the headings of an entry take."""
+MIN_ROOM: Final = 200
+"""Even a weak match may take this many tokens, which is enough for one passage."""
 MISSED_SHARE: Final = 0.5
 """A memory that does not fit counts as omitted if it has this share of the best one's worth."""
 
@@ -122,13 +125,13 @@ def _needs_replacement(memory: Resident) -> bool:
     return memory.superseded and not is_past((memory.details or NO_DETAILS).source_id)
 
 
-def _best_worth(draft: ContextDraft, found: Found, values: Values) -> float:
-    """What the best passage is worth beside the offers of other sources."""
+def _best_match(draft: ContextDraft, found: Found, values: Values) -> tuple[float, float]:
+    """The share and the relevance of the best match, as `worth_of` takes them."""
     if any(each.has_named_type for each in found.items):
-        return FULL_WORTH
+        return 1.0, CLEAR_RELEVANCE
     hits = [each for each in draft.hits.values() if is_in_library(each.hit.memory)]
     relevance = max([values.best_relevance, *(each.hit.relevance for each in hits)])
-    return worth_of(hits[0].share if hits else 1.0, relevance)
+    return hits[0].share if hits else 1.0, relevance
 
 
 def _is_about_past(question: Question, now_ms: int) -> bool:
@@ -152,7 +155,9 @@ class Library:
         self._items = found.items
         self._values = values
         self._pool = values.pool
-        self._best_worth = _best_worth(draft, found, values)
+        share, relevance = _best_match(draft, found, values)
+        self._best_worth = worth_of(share, relevance)
+        self._has_clear_match = relevance >= CLEAR_RELEVANCE
         self._worth = values.worth * self._best_worth
         self._replacements = replacements
         self._companions = companions
@@ -165,6 +170,14 @@ class Library:
                 self.shelves[shelves[values.pool.texts.item(at)]].append(at)
         self._quoted: dict[MemoryId, list[Span]] = defaultdict(list)
 
+    @cached_property
+    def _room(self) -> int:
+        """The tokens that all shelves together may still take, from their first offer on."""
+        packing = self._draft.packing
+        if self._has_clear_match:
+            return packing.room
+        return max(packing.room - packing.max_tokens // 2, MIN_ROOM)
+
     async def offers(self, shelf: Shelf) -> Source:
         """The passages of one shelf."""
         draft = self._draft
@@ -174,7 +187,7 @@ class Library:
             is_match = self._values.matches_itself.item(at)
             draft.of_library.setdefault(memory.id, Considered(memory, worth, is_match))
             tokens = self._pool.tokens.item(at)
-            if tokens <= draft.packing.room:
+            if tokens <= min(self._room, draft.packing.room):
                 offer = Offer(min(worth, self._best_worth), tokens + ENTRY_TOKENS)
                 if shelf.has_findings and rank == 0 and MIN_PRIORITY <= offer.worth < LESSER_WORTH:
                     offer = offer._replace(worth=LESSER_WORTH)
@@ -231,8 +244,11 @@ class Library:
         if (current := self._replacements.get(memory.id)) and current.id not in draft.packing:
             start = quotation(current.content, PASSAGE_BYTES)
             group.append(draft.entries.of("memories", current).quoting(start))
-        if not draft.packing.add(group):
+        packing = draft.packing
+        room_before = packing.room
+        if not packing.add(group, packing.max_tokens - room_before + self._room):
             return False
+        self._room -= room_before - packing.room
         self._quoted[memory.id] = parts
         return True
 

@@ -305,3 +305,19 @@ async def test_a_colleagues_finding_is_read_although_many_own_notes_match_better
     notes = [f"Run {n}: {task}. It has {dice.randint(10, 900)} sacks." for n in range(60)]
     await store(team, "triage", *({"content": each} for each in notes))
     assert finding in (await context(team, task))["text"]
+
+
+async def test_weak_matches_take_half_of_the_budget_at_most(team):
+    dice = random.Random(4)
+    for agent in ("oncall", "triage"):
+        reports = [purchasing_report(dice) for _ in range(3)]
+        notes = [*reports, *reports[0].splitlines()]
+        await store(team, agent, *({"content": each} for each in notes))
+
+    async def matching_characters(query):
+        parts = (await context(team, query, explain=True))["parts"]
+        return sum(len(x["content"]) for x in parts if x["reason"] in ("match", "thread"))
+
+    weak = await matching_characters("How many grams of cheese go into a fondue?")
+    clear = await matching_characters("How many kilos of honey did we use?")
+    assert 0 < weak < 0.6 * clear

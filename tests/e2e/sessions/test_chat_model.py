@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from itertools import count, pairwise
+from itertools import count, groupby, pairwise
 
 import pytest
 
@@ -87,7 +87,8 @@ class Chat:
         self.last_call = {"messages": messages, "position": first if self.has_positions else None}
         if self.states_only_new:
             self.last_call["only_new"] = True
-        is_one_exchange = sum(each.role == "user" for each in sent) <= 1
+        speakers = [role for role, _ in groupby(each.role for each in sent)]
+        is_one_exchange = speakers.count("user") <= 1
         if self.states_only_new or is_one_exchange:  # which without a key is always new
             self.last_call["idempotency_key"] = str(next(self.numbers))
         self.log.append(f"  {self.last_call['position']} {[each.text for each in sent]}")

@@ -213,6 +213,9 @@ class Client(BrowsingCalls, FileImports, ItemCalls, SessionCalls):
     def _is_blocking(self) -> bool:
         return isinstance(self._shared, BlockingRoute)
 
+    def _without_user(self) -> Client:
+        return Client(self._shared, None, self._agent)
+
     def _is_users_run(self, user_id: str | None) -> bool:
         if start_of_run() is None:
             return False

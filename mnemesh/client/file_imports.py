@@ -33,6 +33,9 @@ class FileImports(ABC):
     def _named(self, user_id: str | None, all_users: bool = False) -> str | None: ...
 
     @abstractmethod
+    def _without_user(self) -> FileImports: ...
+
+    @abstractmethod
     async def _invoke(
         self, operation: str, kind: Any, fields: Mapping[str, Any], *, is_read: bool = False
     ) -> Any: ...
@@ -71,7 +74,8 @@ class FileImports(ABC):
 
         async def invoke(operation: str, fields: Mapping[str, Any]) -> Any:
             is_read = operation.startswith("list_")
-            return await self._invoke(operation, dict[str, Any], fields, is_read=is_read)
+            client = self._without_user() if operation == "list_projects" else self
+            return await client._invoke(operation, dict[str, Any], fields, is_read=is_read)
 
         if self._is_blocking:
             return _run(lambda *call: _finished(invoke(*call)), given)

@@ -203,12 +203,7 @@ def _project_info(project: ProjectAccess) -> ProjectInfo:
     )
 
 
-@operation(
-    (Permission.RECALL, Permission.ERASE),
-    Route("GET", "/api/projects"),
-    reach="within",
-    same_for_all_users=True,
-)
+@operation((Permission.RECALL, Permission.ERASE), Route("GET", "/api/projects"), reach="within")
 async def list_projects(call: Call, given: Nothing) -> ProjectList:
     """List the projects of this node that the caller may access.
 

@@ -181,7 +181,7 @@ def walk(metrics: MeshMetrics, file: File, count) -> None:
 
 
 def test_each_field_of_a_request_is_read() -> None:
-    read_by_the_call = (".user_id", ".include_general", ".all_users")  # see `test_user_leaks.py`
+    read_by_the_call = (".user_id", ".include_general", ".all_users", ".unless_erased_since")
     unused = product().unused(product().below("Input"))
     assert [each for each in unused if not each.endswith(read_by_the_call)] == []
 

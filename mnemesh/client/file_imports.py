@@ -74,6 +74,7 @@ class FileImports(ABC):
 
         async def invoke(operation: str, fields: Mapping[str, Any]) -> Any:
             is_read = operation.startswith("list_")
+            # The parsers need the names of the projects, which a call for a user may not list.
             client = self._without_user() if operation == "list_projects" else self
             return await client._invoke(operation, dict[str, Any], fields, is_read=is_read)
 

@@ -49,6 +49,7 @@ SEEDS: Final = 3
 """This many of the best notes bring the others of their threads."""
 READ_PER_SEED: Final = 15
 READ_FINDINGS: Final = 3
+"""This many short notes of the viewer, and of its colleagues, are read however low they rank."""
 MEANING_WEIGHT: Final = 0.4
 
 
